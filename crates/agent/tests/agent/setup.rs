@@ -5,6 +5,7 @@ mod damage;
 mod groups;
 mod installing;
 mod limits;
+mod rechecks;
 mod revoked;
 mod sharing;
 mod tls;
@@ -191,7 +192,7 @@ fn a_host_that_is_added_later_gets_the_rechecks_of_its_cluster() {
     for (line, host, expected) in
         [("", "d=127.0.0.5", false), ("recheck = true", "e=127.0.0.6", true)]
     {
-        fs::write(desk.path("x/setup.toml"), settings.replace("recheck = false", line)).unwrap();
+        fs::write(desk.path("x/setup.toml"), settings.replace("recheck = true", line)).unwrap();
         desk.run(&format!("setup add x {host}"));
         assert_eq!(rechecks(&format!("x/hosts/{}", &host[..1])), expected);
     }

@@ -11,8 +11,8 @@ use tidings_server::failure::Failure;
 use super::certificates::NodeCertificate;
 use super::files::Files;
 use super::folder::{
-    CLIENT_CERT, CLIENT_KEY, Folder, LIST, Mode, NODE_CERT, TLS_CA, TLS_KEY, WAN_RULES,
-    enrol_token, failed, quoted, refused, set_mode,
+    CLIENT_CERT, CLIENT_KEY, Folder, LIST, Mode, NODE_CERT, TLS_CA, TLS_KEY, WAN_RULES, WAN_TOKEN,
+    WATCH_TOKEN, enrol_token, failed, quoted, refused, set_mode,
 };
 use super::followups::{Derived, expired_hosts};
 use super::host::Sources;
@@ -20,7 +20,7 @@ use super::inventory::{Access, Host, Inventory};
 use super::pool::{Pool, WAN_CERT};
 use super::report::{Action, Change, Report};
 use super::tls::{self, TlsCertificates};
-use super::tokens::words;
+use super::tokens::{Token, awaits_grant, words};
 use super::{drafts, exposure, image, issuers, settings, sharing, strays, users};
 use crate::progress::Progress;
 
@@ -69,6 +69,11 @@ pub(super) fn derive(
         folder.authorities()?;
     }
     drafts::delete_abandoned(folder)?;
+    let earlier = Derived::read(folder, inventory)?;
+    // The files show it too, in case `state.toml` was lost.
+    let has_token = folder.has(WATCH_TOKEN) || folder.has(WAN_TOKEN);
+    inventory.state.has_recheck_tokens = inventory.has_rechecks()
+        && (inventory.state.has_recheck_tokens || has_token || !earlier.has_rechecks());
     folder.save(inventory)?;
     create_secrets(folder, inventory)?;
     let regrouped = issuers::update(folder, inventory, &renewal.issuers)?;
@@ -81,11 +86,16 @@ pub(super) fn derive(
     pool.iter().try_for_each(|pool| sharing::follow_pool(folder, inventory, pool))?;
     let sources = Sources { folder, inventory, pool: pool.as_ref() };
 
-    let earlier = Derived::read(folder, inventory)?;
     report.hosts = update_hosts(sources, renewal, &gateways)?;
     report.expired = expired_hosts(folder, inventory);
     if inventory.state.founded {
         report.tasks.extend(earlier.tasks_for(&Derived::read(folder, inventory)?, folder));
+        report.tasks.extend(awaits_grant(inventory).then(|| {
+            format!(
+                "then: run `tidings setup finish {}`, which updates the tokens of watches and gateways",
+                quoted(folder.root())
+            )
+        }));
     }
 
     for group in &inventory.groups {
@@ -117,6 +127,11 @@ pub(super) fn create_secrets(folder: &Folder, inventory: &Inventory) -> Result<(
         inventory.groups.iter().filter(|group| !inventory.state.admitted.contains(&group.name))
     {
         folder.create_secret(&enrol_token(&group.name))?;
+    }
+    for (token, _) in Token::of_rechecks(inventory) {
+        if !inventory.state.granted.contains_key(&token.file) {
+            folder.create_secret(&token.file)?;
+        }
     }
     if inventory.state.founded || !strays::known_hosts(folder, inventory)?.is_empty() {
         return Ok(());

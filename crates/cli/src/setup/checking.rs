@@ -193,11 +193,13 @@ fn unloaded_files(
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// The file in which a host has each secret, and the setting that names it.
-const FILES: [(Secret, &str, &str); 10] = [
+const FILES: [(Secret, &str, &str); 12] = [
     (Secret::Keyring, "keyring", "keyring"),
     (Secret::RecoveryToken, "tokens", "http_tokens"),
     (Secret::MetricsToken, "tokens", "http_tokens"),
     (Secret::DnsToken, "tokens", "http_tokens"),
+    (Secret::WatchToken, "tokens", "http_tokens"),
+    (Secret::WanToken, "tokens", "http_tokens"),
     (Secret::RedisPassword, "redis-users", "redis_users"),
     (Secret::Authority, "authorities.txt", "authorities"),
     (Secret::Authority, "node.cert", "certificate"),

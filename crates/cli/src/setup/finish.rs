@@ -19,7 +19,7 @@ use super::folder::{ENV, Folder, TLS_CA, WAN_RULES, quoted, read_if_present};
 use super::host::Sources;
 use super::inventory::Inventory;
 use super::report::{Output, Report};
-use super::tokens::{Token, create_policy, update_policy};
+use super::tokens::{Token, create_policy, grant, update_policy};
 use super::{settings, sharing, validating};
 use crate::client::{Client, segment};
 use crate::progress::Progress;
@@ -71,6 +71,7 @@ pub(super) fn run(
             ));
         }
         step("admitting the groups", admit_groups(agent, &folder, &mut inventory)).await?;
+        step("creating the tokens for rechecks", grant(agent, &folder, &mut inventory)).await?;
         check_tokens(agent, &folder, &inventory).await?;
 
         // If a prefix stays closed, the verdict fails this command, and may name a deeper cause.

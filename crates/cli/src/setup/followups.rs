@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use tidings::signatures::read_certificate;
 use tidings_proto::base::shell::word;
+use tidings_server::config::data_dir::is_off;
 use tidings_server::failure::Failure;
 use toml::{Table, Value};
 
@@ -32,6 +33,10 @@ impl Derived {
             all.insert(host.name.clone(), text.parse().map_err(failed(&files.path(SETTINGS)))?);
         }
         Ok(Derived(all))
+    }
+
+    pub(super) fn has_rechecks(&self) -> bool {
+        self.0.values().any(|settings| settings.contains_key("acl_recheck"))
     }
 
     /// What a running cluster needs to get from these settings to the later ones.
@@ -100,7 +105,9 @@ fn followups(earlier: &Table, later: &Table) -> Vec<Followup> {
 
     let is_new_host = earlier.is_empty();
     if !is_new_host {
-        found.extend(has_changed("data_dir").then_some(Followup::MoveData));
+        let has_none = |it: &Table| it.get("data_dir").and_then(Value::as_str).is_some_and(is_off);
+        let moves_data = has_changed("data_dir") && !has_none(earlier) && !has_none(later);
+        found.extend(moves_data.then_some(Followup::MoveData));
         found.extend((&prefixes(later) - &prefixes(earlier)).into_iter().map(Followup::OpenPrefix));
     }
     found

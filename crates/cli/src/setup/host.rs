@@ -10,7 +10,7 @@ use toml::{Table, Value};
 use super::files::Files;
 use super::folder::{
     AUTHORITIES, CLIENT_CERT, DNS_TOKEN, ENV, Folder, KEYRING, LIST, METRICS_TOKEN, PUBLIC,
-    RECOVERY_TOKEN, SECRET, SETTINGS, TLS_CA, TOKENS, USERS, failed,
+    RECOVERY_TOKEN, SECRET, SETTINGS, TLS_CA, TOKENS, USERS, WAN_TOKEN, WATCH_TOKEN, failed,
 };
 use super::inventory::{Host, Inventory, explain};
 use super::issuers::ISSUED_GROUPS;
@@ -39,7 +39,14 @@ impl Sources<'_> {
 
         // Root on an administrator could sign itself such a token anyway.
         let recovery = host.voter.then(|| token_lines(self.folder, "management", RECOVERY_TOKEN));
-        self.update_tokens(&recovery.transpose()?.unwrap_or_default(), files)?;
+        let mut lines = recovery.transpose()?.unwrap_or_default();
+        if self.inventory.needs_watch_token(host) {
+            lines.push(watch_line(self.folder)?);
+        }
+        if self.inventory.needs_wan_token(host) {
+            lines.push(format!("wan {}\n", self.folder.newest_secret(WAN_TOKEN)?));
+        }
+        self.update_tokens(&lines, files)?;
         match host.store {
             true => users::update(self.folder, self.inventory, files)?,
             false => files.discard(USERS)?,
@@ -99,24 +106,38 @@ impl Sources<'_> {
         }
     }
 
+    /// `further` are the lines that not all hosts get.
     pub(super) fn update_tokens(
         self,
-        management: &[String],
+        further: &[String],
         files: &mut Files<'_>,
     ) -> Result<(), Failure> {
         let [metrics, dns] = common_tokens(self.folder)?;
-        let wanted = format!("{metrics}{dns}{}", management.concat());
+        let wanted = format!("{metrics}{dns}{}", further.concat());
         let mut kinds = vec!["metrics ", "dns "];
-        kinds.extend(management.first().map(|_| "management "));
+        let is_wanted = |kind: &&str| further.iter().any(|line| line.starts_with(kind));
+        kinds.extend(["management ", "agent ", "wan "].into_iter().filter(is_wanted));
 
-        // An agent refuses a second line for DNS.
+        // An agent refuses a second line of these kinds.
         let mut merged = files.merge_lines(TOKENS, &wanted, &kinds)?;
-        if merged.iter().filter(|line| line.trim_start().starts_with("dns ")).count() > 1 {
-            merged.retain(|line| *line != dns);
-            files.warn(TOKENS, "keeps your line `dns`, so replace that token yourself");
+        for kind in ["dns", "agent", "wan"] {
+            let has_kind = |line: &&String| line.split_whitespace().next() == Some(kind);
+            if merged.iter().filter(has_kind).count() > 1 {
+                merged.retain(|line| {
+                    !has_kind(&line) || !wanted.lines().any(|it| it == line.trim_end())
+                });
+                files.warn(
+                    TOKENS,
+                    &format!("keeps your line `{kind}`, so replace that token yourself"),
+                );
+            }
         }
         files.put(TOKENS, &merged.concat(), &wanted, SECRET)
     }
+}
+
+pub(super) fn watch_line(folder: &Folder) -> Result<String, Failure> {
+    Ok(format!("agent {}\n", folder.newest_secret(WATCH_TOKEN)?))
 }
 
 /// The lines for metrics, and the one for DNS.

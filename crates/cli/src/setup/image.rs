@@ -6,7 +6,7 @@ use tidings_server::failure::Failure;
 
 use super::files::Files;
 use super::folder::{Folder, GROUPS, KEYRING, PUBLIC, SECRET, TOKENS, enrol_token, failed};
-use super::host::{Sources, update_settings};
+use super::host::{Sources, update_settings, watch_line};
 use super::inventory::{Group, Inventory, SecretsFrom};
 use super::issuers::SUCCESSION;
 use super::settings::Wanted;
@@ -26,7 +26,9 @@ pub(super) fn update(sources: Sources<'_>, group: &Group) -> Result<Vec<&'static
     match group.secrets {
         SecretsFrom::Image => {
             files.copy(KEYRING, &folder.read(KEYRING)?, SECRET)?;
-            sources.update_tokens(&[], &mut files)?;
+            let line =
+                sources.inventory.watches_strong_keys(&group.settings).then(|| watch_line(folder));
+            sources.update_tokens(line.transpose()?.as_slice(), &mut files)?;
         }
         SecretsFrom::Issuer => {
             files.discard(KEYRING)?;

@@ -8,8 +8,8 @@ use tidings_server::enrolment::groups::{self, Groups, Secrets, token_hash};
 use tidings_server::failure::Failure;
 
 use super::folder::{
-    DNS_TOKEN, Folder, KEYRING, LIST, METRICS_TOKEN, TLS_CA, create_folder, enrol_token, failed,
-    refused,
+    DNS_TOKEN, Folder, KEYRING, LIST, METRICS_TOKEN, TLS_CA, WATCH_TOKEN, create_folder,
+    enrol_token, failed, refused,
 };
 use super::inventory::{Group, ISSUER_DIGITS, Inventory, SecretsFrom};
 use super::settings::https_address;
@@ -43,7 +43,7 @@ pub(super) fn update(
     }
 
     extend_succession(folder, inventory)?;
-    let groups = inventory.groups.iter().map(|group| for_voters(folder, &inventory.state, group));
+    let groups = inventory.groups.iter().map(|group| for_voters(folder, inventory, group));
     let groups = Groups {
         succession: folder.read(SUCCESSION)?,
         issuers: inventory.voters().map(https_address).collect(),
@@ -193,17 +193,23 @@ fn extend_succession(folder: &Folder, inventory: &Inventory) -> Result<(), Failu
     folder.write(SUCCESSION, &later)
 }
 
-fn for_voters(folder: &Folder, state: &State, group: &Group) -> Result<groups::Group, Failure> {
+fn for_voters(
+    folder: &Folder,
+    inventory: &Inventory,
+    group: &Group,
+) -> Result<groups::Group, Failure> {
+    let watches = inventory.watches_strong_keys(&group.settings);
     let secrets = match group.secrets {
         SecretsFrom::Image => None,
         SecretsFrom::Issuer => Some(Secrets {
             keyring: folder.read(KEYRING)?,
             dns_token: folder.newest_secret(DNS_TOKEN)?,
             metrics_tokens: folder.secrets(METRICS_TOKEN)?,
+            agent_token: watches.then(|| folder.newest_secret(WATCH_TOKEN)).transpose()?,
         }),
     };
 
-    let issuer = state.issuer_of(&group.name).expect("each group has got an issuer");
+    let issuer = inventory.state.issuer_of(&group.name).expect("each group has got an issuer");
     let tokens = folder.secrets(&enrol_token(&group.name))?;
     Ok(groups::Group {
         name: group.name.clone(),

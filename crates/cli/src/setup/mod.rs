@@ -18,6 +18,7 @@ mod files;
 mod report;
 
 mod keys;
+mod rechecks;
 mod settings;
 mod strays;
 mod users;
@@ -178,9 +179,8 @@ pub(crate) struct Init {
     #[arg(long, value_name = "N", hide = true, conflicts_with = "ttl_days")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(DAYS_MAX)))]
     days: Option<u16>,
-    /// Make the voters and the store's members check each token again, so that even root on another
-    /// host needs a token.
-    #[arg(long)]
+    /// Rechecks are on even without this.
+    #[arg(long, hide = true)]
     recheck: bool,
     #[command(flatten)]
     output: Output,

@@ -209,7 +209,7 @@ fn print_tasks(
     output.task(&format!(
         "then: unless their disks are wiped, run `tidings setup rotate {} {}`",
         quoted(folder.root()),
-        secrets_of(removed).join(" ")
+        secrets_of(removed, inventory).join(" ")
     ))
 }
 
@@ -307,9 +307,14 @@ fn put_away(folder: &Folder, parent: &str, name: &str) -> Result<(), Failure> {
     folder.rename(&format!("{parent}/{name}"), &format!("{REMOVED}/{name}-{now}"))
 }
 
-fn secrets_of(removed: &[Host]) -> Vec<&'static str> {
+fn secrets_of(removed: &[Host], inventory: &Inventory) -> Vec<&'static str> {
     let mut secrets = vec!["keyring", "metrics-token", "dns-token"];
     secrets.extend(removed.iter().any(|host| host.voter).then_some("recovery-token"));
     secrets.extend(removed.iter().any(|host| host.store).then_some("redis-password"));
+    secrets.extend(
+        removed.iter().any(|host| inventory.needs_watch_token(host)).then_some("watch-token"),
+    );
+    secrets
+        .extend(removed.iter().any(|host| inventory.needs_wan_token(host)).then_some("wan-token"));
     secrets
 }

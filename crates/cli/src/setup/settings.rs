@@ -89,7 +89,7 @@ fn of_image(inventory: &Inventory, group: &Group) -> String {
         SecretsFrom::Issuer => "enrol_secrets = true",
     };
 
-    // It lacks `seed_majority`, so that an image still starts when most of its voters are replaced.
+    // One ready seed admits a new host, so an image still works when most of its voters are replaced.
     let mut text = format!(
         r#"{HEADING}
 cluster = "{cluster}"

@@ -20,6 +20,13 @@ pub(super) struct State {
     pub(super) removed: BTreeSet<String>,
     /// The groups whose token `finish` has created.
     pub(super) admitted: BTreeSet<String>,
+    /// Whether the folder provides the tokens that rechecks call for. One that has had rechecks
+    /// before 0.9 does not, because its operator has made those.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_recheck_tokens: bool,
+    /// The files of such tokens that `finish` has created, each with the rules that it has set.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) granted: BTreeMap<String, String>,
     /// Whether a backup may have earlier tokens than this folder.
     pub(super) has_rotated: bool,
     /// The revoked hosts of groups and certificates of voters, as of the last command.
@@ -92,6 +99,8 @@ pub(super) enum Secret {
     RecoveryToken,
     MetricsToken,
     DnsToken,
+    WatchToken,
+    WanToken,
     RedisPassword,
     Authority,
     TlsAuthority,

@@ -3,12 +3,14 @@
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
+use tidings_server::acl::WAN_POLICY;
 use tidings_server::api::members::Member;
 use tidings_server::failure::Failure;
 
 use super::asking::{get, is_before_0_7};
 use super::folder::{
-    DNS_TOKEN, Folder, METRICS_TOKEN, OPERATOR_TOKEN, RECOVERY_TOKEN, enrol_token, quoted,
+    DNS_TOKEN, Folder, METRICS_TOKEN, OPERATOR_TOKEN, RECOVERY_TOKEN, WAN_RULES, WAN_TOKEN,
+    WATCH_TOKEN, enrol_token, quoted,
 };
 use super::inventory::{Group, Inventory};
 use super::state::Secret;
@@ -55,9 +57,29 @@ impl Token {
         }
     }
 
+    /// Those that rechecks call for, each with the rules of its policy if `setup` decides them.
+    pub(super) fn of_rechecks(inventory: &Inventory) -> Vec<(Token, String)> {
+        let watches = Token {
+            file: WATCH_TOKEN.to_owned(),
+            what: "watch-token",
+            description: "watches of agents".to_owned(),
+            policy: "agent-watches".to_owned(),
+        };
+        let sites = Token {
+            file: WAN_TOKEN.to_owned(),
+            what: "wan-token",
+            description: "requests of other sites".to_owned(),
+            policy: WAN_POLICY.to_owned(),
+        };
+        let has_sites = inventory.members().any(|host| inventory.needs_wan_token(host));
+        let watches = inventory.watch_rules().map(|rules| (watches, rules));
+        watches.into_iter().chain(has_sites.then(|| (sites, String::new()))).collect()
+    }
+
     pub(super) fn all(inventory: &Inventory) -> impl Iterator<Item = Token> {
         let groups = inventory.groups.iter().map(|group| Token::of_group(&group.name));
-        [Token::of_operator(), Token::of_dns()].into_iter().chain(groups)
+        let of_rechecks = Token::of_rechecks(inventory).into_iter().map(|(token, _)| token);
+        [Token::of_operator(), Token::of_dns()].into_iter().chain(groups).chain(of_rechecks)
     }
 
     /// The new token gets the rights of the folder's present one, which an operator may have changed.
@@ -151,7 +173,54 @@ pub(super) fn words(inventory: &Inventory) -> Vec<(Secret, String)> {
             .map(|name| (Secret::RedisPassword, users::password_file(name))),
     );
     all.extend(inventory.groups.iter().map(|group| (Secret::EnrolToken, enrol_token(&group.name))));
+    for (Token { file, .. }, _) in Token::of_rechecks(inventory) {
+        all.push((if file == WATCH_TOKEN { Secret::WatchToken } else { Secret::WanToken }, file));
+    }
     all
+}
+
+/// Creates the tokens that rechecks call for, each only once, and deletes those that nobody needs.
+pub(super) async fn grant(
+    agent: &Client,
+    folder: &Folder,
+    inventory: &mut Inventory,
+) -> Result<(), Failure> {
+    let needed = Token::of_rechecks(inventory);
+    for (token, rules) in &needed {
+        let granted = inventory.state.granted.get(&token.file);
+        if token.file == WATCH_TOKEN {
+            put_policy(agent, folder, &token.policy, rules).await?;
+        } else if granted.is_none() {
+            create_policy(agent, &token.policy, &folder.read(WAN_RULES)?).await?;
+        }
+        if granted.is_none() {
+            token.replace_restored(agent, folder).await?;
+            token.create(agent, folder, &folder.secret(&token.file)?).await?;
+        }
+        if granted != Some(rules) {
+            inventory.state.granted.insert(token.file.clone(), rules.clone());
+            folder.save(inventory)?;
+        }
+    }
+
+    for file in [WATCH_TOKEN, WAN_TOKEN] {
+        if inventory.state.granted.contains_key(file) && needed.iter().all(|it| it.0.file != file) {
+            if folder.has(file) {
+                Token::delete(agent, &folder.secret(file)?).await?;
+                folder.delete(&folder.path(file))?;
+            }
+            inventory.state.granted.remove(file);
+            folder.save(inventory)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether [`grant`] has anything to do.
+pub(super) fn awaits_grant(inventory: &Inventory) -> bool {
+    let needed =
+        Token::of_rechecks(inventory).into_iter().map(|(token, rules)| (token.file, rules));
+    inventory.state.granted != needed.collect()
 }
 
 /// Empties the policy of a group, so that its token only enrols. While a voter runs a release that
@@ -175,8 +244,16 @@ pub(super) async fn update_policy(
         }
         None => json!({}),
     };
-    let wanted = json!({"Name": Token::of_group(&group.name).policy, "Rules": rules.to_string()});
+    put_policy(agent, folder, &Token::of_group(&group.name).policy, &rules.to_string()).await
+}
 
+async fn put_policy(
+    agent: &Client,
+    folder: &Folder,
+    name: &str,
+    rules: &str,
+) -> Result<(), Failure> {
+    let wanted = json!({"Name": name, "Rules": rules});
     let mut path = "/v1/acl/policy".to_owned();
     let policies: Vec<Value> = get(agent, "/v1/acl/policies").await?;
     if let Some(policy) = policies.iter().find(|policy| policy["Name"] == wanted["Name"]) {

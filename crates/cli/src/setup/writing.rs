@@ -70,7 +70,7 @@ pub(super) fn init(mut flags: Init, daemon: &Daemon) -> Result<(), Failure> {
     inventory.check().map_err(Failure::Misuse)?;
     validating::check(&inventory, daemon).map_err(Failure::Failed)?;
     if path.join(INVENTORY).exists() {
-        check_repetition(&path, &inventory)?;
+        check_repetition(&path, &inventory, flags.recheck)?;
         return apply(&path, Mode::Write, flags.output, daemon);
     }
 
@@ -180,13 +180,13 @@ fn expiry(folder: &Folder, host: &Host) -> Result<String, Failure> {
 }
 
 fn first_lines(flags: &Init) -> String {
-    let Init { cluster, recheck, .. } = flags;
+    let Init { cluster, .. } = flags;
     let site =
         flags.datacenter.as_deref().map(|site| format!("datacenter = {}\n", Value::from(site)));
     format!(
         "# After an edit, run `tidings setup apply`. docs/reference/setup.md lists all keys.\n\
          version = {VERSION}\ncluster = \"{cluster}\"\n{}\
-         strong = {}\ndays = {}\nrecheck = {recheck}\nparallel_transactions = true\n",
+         strong = {}\ndays = {}\nrecheck = true\nparallel_transactions = true\n",
         site.unwrap_or_default(),
         Value::from(flags.strong.clone()),
         flags.days.unwrap_or(flags.ttl_days)
@@ -194,14 +194,14 @@ fn first_lines(flags: &Init) -> String {
 }
 
 /// Fails unless the folder has all that the command line asks for. It may have got more since.
-fn check_repetition(path: &Path, typed: &Inventory) -> Result<(), Failure> {
+fn check_repetition(path: &Path, typed: &Inventory, needs_recheck: bool) -> Result<(), Failure> {
     let (_, present) = Folder::open(path)?;
     let keys = [
         ("cluster", present.cluster == typed.cluster),
         ("datacenter", present.site() == typed.site()),
         ("strong", present.strong == typed.strong),
         ("days", present.days == typed.days),
-        ("recheck", present.recheck == typed.recheck),
+        ("recheck", present.recheck || !needs_recheck),
         ("wan", typed.wan.is_none() || present.wan == typed.wan),
     ];
     let is_listed = |host| present.hosts.iter().any(|listed| listed.is_as(host));

@@ -39,6 +39,9 @@ pub struct Secrets {
     pub keyring: String,
     pub dns_token: String,
     pub metrics_tokens: Vec<String>,
+    /// For watches of strong keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent_token: Option<String>,
 }
 
 /// Orders the files of the issuers. A hacked one could hold hosts with the highest `serial`, so the
@@ -119,7 +122,8 @@ impl Secrets {
         check_keyring(&self.keyring).map_err(|fault| format!("a usable keyring ({fault})"))?;
 
         // The end of a line would let a token bring along another one, of any kind.
-        let mut tokens = self.metrics_tokens.iter().chain([&self.dns_token]);
+        let mut tokens =
+            self.metrics_tokens.iter().chain([&self.dns_token]).chain(&self.agent_token);
         if tokens.any(|token| token.contains(char::is_whitespace)) {
             return Err("tokens without spaces".to_owned());
         }
@@ -136,6 +140,11 @@ impl Secrets {
             if present.as_ref().is_none_or(|present| present.grant(&presented).is_none()) {
                 text += &format!("metrics {token}\n");
             }
+        }
+        if let Some(token) = &self.agent_token
+            && present.as_ref().is_none_or(|present| present.agent_secret.is_none())
+        {
+            text += &format!("agent {token}\n");
         }
         if present.is_none_or(|present| present.dns.is_none()) {
             text += &format!("dns {}\n", self.dns_token);

@@ -259,3 +259,41 @@ fn a_group_is_refused_beside_voters_that_ask_for_client_certificates() {
     let said = desk.run("setup rotate x --force");
     assert!(said.contains("the group web a tls_cert_file from the new"), "{said}");
 }
+
+#[test]
+fn a_new_host_needs_one_ready_seed_and_gives_no_empty_answers_without_one() {
+    in_a_network(|| {
+        let (desk, _voter) = Desk::found("image");
+        desk.at_voter("kv put greeting hello");
+        let image = desk.read("x/groups/web/agent.toml");
+        assert!(image.contains("\ndata_dir = ") && !image.contains("seed_majority"), "{image}");
+        let boot = |name: &str, seed: &str| {
+            desk.copy("x/groups/web", name);
+            let seeds = format!("\"127.0.0.8:7946\", \"127.0.0.9:7946\", \"{seed}:7946\"");
+            let settings = image.replace("\"127.0.0.1:7946\"", &seeds);
+            assert_ne!(settings, image);
+            fs::write(desk.path(&format!("{name}/agent.toml")), settings).unwrap();
+            let tokens = format!("{name}/tokens");
+            fs::write(desk.path(&tokens), desk.read(&tokens) + "write the-token-of-this-host\n")
+                .unwrap();
+            desk.start(name, name, "127.0.0.1:0")
+        };
+        let ask = |host: &Agent, method: &str, path: &str| {
+            host.request(method, &format!("/v1/{path}?token=the-token-of-this-host"), b"").status
+        };
+
+        let lost = ["web-1", "web-2"].map(|name| boot(name, "127.0.0.7"));
+        let admitted = boot("web-3", "127.0.0.1");
+        admitted.wait_until_ready();
+        assert_eq!(ask(&admitted, "GET", "kv/greeting"), 200);
+
+        for host in &lost {
+            assert_eq!(ask(host, "GET", "health/service/web"), 503);
+            assert_eq!(
+                [ask(host, "GET", "kv/greeting"), ask(host, "PUT", "kv/greeting")],
+                [503; 2]
+            );
+            assert_eq!(host.get("/readyz").status, 503);
+        }
+    });
+}

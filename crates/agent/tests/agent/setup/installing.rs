@@ -245,7 +245,7 @@ fn the_latest_step_does_not_excuse_settings_that_ignore_the_acls() {
     in_a_network(|| {
         let host = Host::founded();
         for (copy, edit) in [
-            ("unsigned", "/^signatures =/d; /^certificate =/d; /^authorities =/d"),
+            ("unsigned", "/^signatures =/d; /^certificate =/d; /^authorities =/d; /^acl_recheck/d"),
             ("renamed", "s/^cluster = .*/cluster = \"other\"/"),
         ] {
             host.run(&format!("cp -a x {copy}; sed -i '{edit}' {copy}/hosts/a/agent.toml"));
@@ -285,6 +285,7 @@ fn a_rival_copy_can_be_forced_unless_it_revokes_all_signers_or_turns_signatures_
         );
         host.protects_acls_from("revoking");
         host.run("sed -i 's/^signatures = .*/signatures = \"off\"/' unsigned/hosts/a/agent.toml");
+        host.run("sed -i /^acl_recheck/d unsigned/hosts/a/agent.toml");
         host.protects_acls_from("unsigned");
 
         host.run("tidings setup rotate rival authority --force");

@@ -121,6 +121,7 @@ fn write_groups(site: &Site, https: &str, signer: &str, issuer: &str) {
     let secrets = Secrets {
         keyring: read(site, "keyring"),
         dns_token: read(site, "dns"),
+        agent_token: None,
         metrics_tokens: vec![read(site, "dns") + "-for-metrics"],
     };
     let group = Group {

@@ -16,7 +16,7 @@ use super::Check;
 use crate::client::Client;
 use crate::setup::asking::{first_ready, get, voters};
 use crate::setup::folder::{KEYRING, TLS_CA, enrol_token};
-use crate::setup::host::common_tokens;
+use crate::setup::host::{common_tokens, watch_line};
 use crate::setup::inventory::{Inventory, SecretsFrom};
 use crate::setup::obstacle::{Obstacle, Remedy};
 use crate::setup::state::{Secret, Step};
@@ -114,7 +114,14 @@ impl Check<'_> {
         let folder = self.folder;
         let [metrics, dns] = common_tokens(folder)?;
         let list = folder.load(&folder.list_or_copy(self.inventory))?.unwrap_or_default();
+        let watch = self.inventory.watch_rules().map(|_| watch_line(folder)).transpose()?;
         let all = [
+            (
+                Secret::WatchToken,
+                "watch token",
+                "agent_token",
+                watch.and_then(|line| of_lines(&line, "agent")),
+            ),
             (Secret::Keyring, "keyring", "keyring", Some(of_text(&folder.read(KEYRING)?))),
             (Secret::DnsToken, "DNS token", "dns_token", of_lines(&dns, "dns")),
             (

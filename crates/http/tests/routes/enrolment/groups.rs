@@ -165,6 +165,7 @@ fn group(fleet: &Fleet, name: &str, names: &str, token: &str) -> Group {
     let secrets = Secrets {
         keyring: read(fleet, "keyring"),
         dns_token: "the-first-dns-token".to_owned(),
+        agent_token: None,
         metrics_tokens: Vec::new(),
     };
     let tokens = vec![token_hash(token)];
