@@ -106,10 +106,12 @@ impl ScaleIn {
         self.let_members_leave(&mut world);
         world.run_for(Duration::from_secs(60));
 
+        let has_policy = self.policy != SplitPolicy::None;
+        let expected = if has_policy { Ownership::Yes } else { Ownership::Undecided };
         for host in 0..self.staying {
             let majority = world.view(host).majority();
             let owning = world.view(host).owning();
-            if (majority.counted, owning) != (self.staying, Ownership::Yes) {
+            if (majority.counted, owning) != (self.staying, expected) {
                 return Err(format!("{self:?}: n{host} has {majority:?} and says {owning:?}"));
             }
         }

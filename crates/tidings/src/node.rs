@@ -8,11 +8,12 @@ mod subsystems;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use tidings_proto::base::policy::Policy;
+use tidings_proto::config::SplitPolicy;
 use tidings_proto::detection::coordinates::RoundTrip;
 use tidings_proto::io::{Command, CommandError, Conflict, Ownership, Reply, Stats, TakeOver};
 use tidings_proto::{NodeId, View};
@@ -201,24 +202,46 @@ impl Node {
     }
 
     /// During a partition, whether this side may own things that must have only one owner,
-    /// according to the setting `split_policy`. [`Node::watch`] reports each change.
+    /// according to the setting `split_policy`. [`Node::watch`] reports each change. Without that
+    /// setting, the answer is always [`Ownership::Undecided`].
     pub async fn owning(&self) -> Result<Ownership, Stopped> {
-        self.query(|view, _| view.owning()).await
+        self.ask_ownership(|told| told.owning).await
     }
 
-    /// Whether this node may own such things, and take over those of lost members.
+    /// Whether this node may own such things, and take over those of lost members. Without a
+    /// `split_policy`, it never may.
     pub async fn may_own(&self) -> Result<bool, Stopped> {
         Ok(self.owning().await? == Ownership::Yes)
     }
 
     /// Whether this node may hold such things, and under `keep-majority` the members whose things
     /// are free. Each lost member has its own wait, so use this where [`Node::may_own`] would wait
-    /// for one loss after the other. [`Node::watch`] reports each change.
+    /// for one loss after the other. [`Node::watch`] reports each change. Without a `split_policy`,
+    /// the node may hold nothing.
     ///
     /// This covers partitions and crashes. To move a shard between live members as well, use
     /// [the example `handover`](crate::owners#one-owner-for-each-shard).
     pub async fn take_over(&self) -> Result<TakeOver, Stopped> {
-        self.query(|view, _| view.take_over().clone()).await
+        self.ask_ownership(TakeOver::clone).await
+    }
+
+    async fn ask_ownership<T: Send + 'static>(
+        &self,
+        read: fn(&TakeOver) -> T,
+    ) -> Result<T, Stopped> {
+        static WARNING: Once = Once::new();
+        let (policy, answer) =
+            self.query(move |view, _| (view.config().split_policy, read(view.take_over()))).await?;
+
+        if policy == SplitPolicy::None {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "a program asks what this node may own, which is nothing without a \
+                     `split_policy`: set it to \"keep-majority\" on all members"
+                );
+            });
+        }
+        Ok(answer)
     }
 
     /// Waits until this node has the data of its cluster, or has started a new cluster. Only then

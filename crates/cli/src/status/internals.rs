@@ -153,7 +153,8 @@ fn partition(status: &Status) -> String {
     match status.owning.as_str() {
         "yes" => "this side may own shards and singletons".to_owned(),
         "no" => "this side must NOT own shards and singletons".to_owned(),
-        _ => "not decided which side may own shards and singletons".to_owned(),
+        _ => "not decided which side may own shards and singletons (`split_policy` decides)"
+            .to_owned(),
     }
 }
 

@@ -33,3 +33,15 @@ fn a_member_is_named_only_while_it_says_no_and_its_return_is_no_problem() {
     sleep(Duration::from_secs(12));
     assert_eq!(c.get(ROUTE).json(), whole);
 }
+
+#[test]
+fn without_a_split_policy_no_side_may_own() {
+    let [a, b] = ["a", "b"].map(|name| Agent::start(name, &["--join", "a:7946"]));
+    let nothing = json!({ "owning": "undecided", "may_hold": false, "free": [] });
+    sleep(Duration::from_secs(20));
+    assert_eq!(a.get(ROUTE).json(), nothing);
+
+    a.network().partition(["b"]);
+    sleep(Duration::from_secs(30));
+    assert_eq!([a, b].map(|agent| agent.get(ROUTE).json()), [nothing.clone(), nothing]);
+}

@@ -116,6 +116,10 @@ impl Week {
     }
 
     pub(super) fn check_owners(&mut self, majority: &[usize]) {
+        if self.fleet.config.split_policy == SplitPolicy::None {
+            return;
+        }
+
         let owning = |host: usize| self.fleet.world.view(host).owning();
         let unsure = majority.iter().find(|&&host| owning(host) != Ownership::Yes);
         let found = unsure.map(|&host| format!("n{host} says {}", owning(host).as_str()));

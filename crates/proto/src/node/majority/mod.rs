@@ -66,7 +66,7 @@ impl Majorities {
             // A late answer to an earlier process must not match a call of this one.
             calling: Calling::after_round(env.boot as u32),
             confirming: Confirming::default(),
-            owner: Owner::new(env.now.mono),
+            owner: Owner::new(env.config.split_policy, env.now.mono),
         }
     }
 

@@ -50,9 +50,11 @@ pub(super) enum Succession {
 pub(super) type Decision = (Ownership, Time);
 
 impl Owner {
-    pub(super) fn new(now: Time) -> Owner {
+    pub(super) fn new(policy: SplitPolicy, now: Time) -> Owner {
+        let may_hold = policy != SplitPolicy::None;
+        let owning = if may_hold { Ownership::Yes } else { Ownership::Undecided };
         Owner {
-            told: Arc::new(TakeOver { owning: Ownership::Yes, may_hold: true, free: Vec::new() }),
+            told: Arc::new(TakeOver { owning, may_hold, free: Vec::new() }),
             next: Time::ZERO,
             started: now,
             agreed: None,
@@ -169,7 +171,7 @@ impl MajorityCx<'_> {
 
     fn decide_ownership(&mut self) -> Decision {
         if self.env.config.split_policy == SplitPolicy::None {
-            return (Ownership::Yes, Time::NEVER);
+            return (Ownership::Undecided, Time::NEVER);
         }
 
         let next_period = self.env.now.mono + self.env.config.probe_period;
@@ -299,6 +301,7 @@ impl MajorityCx<'_> {
             Some(stage) => {
                 stage == TenureStage::Holding && (told.may_hold || self.swim.is_synced())
             }
+            None if self.env.config.split_policy == SplitPolicy::None => false,
             None if owning == Ownership::Undecided => {
                 told.may_hold && !self.is_looking_for_cluster()
             }

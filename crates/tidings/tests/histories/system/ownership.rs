@@ -26,6 +26,9 @@ impl World {
                 let node = self.cluster.node(machine);
                 match ownership(node.as_ref()).await {
                     Ownership::Yes => owners.extend(node.map(|node| (node, *yielded))),
+                    Ownership::Undecided if self.all_sides_own => {
+                        owners.extend(node.map(|node| (node, *yielded)));
+                    }
                     Ownership::No => *yielded = Some(Instant::now()),
                     _ => {}
                 }

@@ -30,6 +30,8 @@ pub(super) struct World {
     /// Whether the ring has ordering.
     pub(super) orders: bool,
     pub(super) is_linearizable: bool,
+    /// A planted fault: the programs own without asking their nodes.
+    pub(super) all_sides_own: bool,
     record: Mutex<Record>,
 }
 
@@ -114,6 +116,7 @@ impl World {
         record.ledger.has_plain_calls = is_linearizable;
         record.ledger.has_scripts = seed >= FIRST_WITH_SCRIPTS;
         Arc::new(World {
+            all_sides_own,
             stage: Stage::new(&cluster),
             cluster,
             credentials,
