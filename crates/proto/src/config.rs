@@ -486,8 +486,8 @@ pub struct Config {
     /// Periods between attempts to contact a seed that is not a live member.
     pub seed_every: u32,
     /// Whether a node without data starts a cluster only if more than half of its seeds answer,
-    /// itself included. Otherwise a seed that has lost its disk starts a second, empty cluster when
-    /// it cannot reach the others. One synced member is always enough to join.
+    /// itself included. That is the default. Otherwise a seed that has lost its disk starts a second,
+    /// empty cluster when it cannot reach the others. One synced member is always enough to join.
     pub seed_majority: bool,
     /// Declares that this node's data directory is never copied, and never restored from a backup.
     /// The node then keeps its identity, and with it its vote, when it restarts at a new address.
@@ -636,7 +636,7 @@ impl Config {
         bytes_per_second: 0,
         aggregate_interval: Duration::from_millis(200),
         seed_every: 10,
-        seed_majority: false,
+        seed_majority: true,
         unique_data_dir: false,
         recontacts: 3,
         flap_half_life: Duration::from_secs(1800),

@@ -231,7 +231,9 @@ fn starts() -> Vec<(&'static str, Vec<Vec<usize>>)> {
 fn new_nodes_start_a_cluster_by_themselves() {
     for durable in [false, true] {
         for (what, lists) in starts() {
-            let config = Config { durable, ..Config::lan() };
+            // By default, they would wait for that one.
+            let seed_majority = !what.ends_with("never starts");
+            let config = Config { durable, seed_majority, ..Config::lan() };
             for seed in 0..10 {
                 let mut world = World::new(50 + seed, WorldConfig::default());
                 for host in 0..=lists.len() {
@@ -297,10 +299,10 @@ fn a_node_that_starts_cut_off_has_the_state_when_it_is_ready() {
 /// A machine that is switched off does not answer at all.
 #[test]
 fn a_seed_that_never_answers_does_not_delay_forever() {
-    for n in [1, 3] {
+    for (n, seed_majority) in [(1, false), (2, true), (3, true)] {
         let mut world = World::new(91, WorldConfig::default());
         for host in 0..=n {
-            world.place(&format!("n{host}"), Config::lan());
+            world.place(&format!("n{host}"), Config { seed_majority, ..Config::lan() });
         }
         world.split_off([n]);
         let all: Vec<usize> = (0..=n).collect();
@@ -403,17 +405,18 @@ fn lan_durable() -> Config {
 /// Nodes whose seeds have names may start before the names have addresses.
 #[test]
 fn a_node_whose_seeds_have_no_address_waits_for_them() {
-    for is_seed in [false, true] {
+    for (is_seed, seed_majority) in [(false, true), (false, false), (true, true), (true, false)] {
         let record = WorldConfig { record: Record::Events, ..WorldConfig::default() };
         let mut world = World::new(94, record);
-        let new = world.add_node("new", Config::lan());
+        let new = world.add_node("new", Config { seed_majority, ..Config::lan() });
         let seed = world.add_node("seed", Config::lan());
         world.command(new, Command::AwaitSeeds);
         if is_seed {
             world.join(new, &[new]);
         }
         world.run_for(secs(60));
-        assert_eq!((world.view(new).synced(), warned(&world, new)), (is_seed, !is_seed));
+        let starts_alone = is_seed && !seed_majority;
+        assert_eq!((world.view(new).synced(), warned(&world, new)), (starts_alone, !is_seed));
         world.join(new, &[new, seed]);
         world.run_for(secs(5));
         assert!(world.all_see_alive(2) && world.view(new).synced());

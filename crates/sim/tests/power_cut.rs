@@ -1,6 +1,9 @@
 //! What the start of one member costs, and that of a whole cluster after a power cut. A *list* is
 //! as many member records as the cluster has members.
 
+mod odd_hosts;
+mod wiped_seeds;
+
 use std::time::Duration;
 
 use tidings_proto::Config;

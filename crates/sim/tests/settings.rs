@@ -359,8 +359,8 @@ const ROWS: &[Row] = &[
     },
     Row {
         setting: "seed_majority",
-        low: |c| c.seed_majority = true,
-        high: |_| {},
+        low: |_| {},
+        high: |c| c.seed_majority = false,
         measure: ready_without_the_other_seed,
     },
     Row {
@@ -383,8 +383,8 @@ const ROWS: &[Row] = &[
     },
     Row {
         setting: "split_policy",
-        low: |c| c.split_policy = SplitPolicy::KeepMajority,
-        high: |_| {},
+        low: |_| {},
+        high: |c| c.split_policy = SplitPolicy::KeepMajority,
         measure: owners_of_a_split,
     },
     Row {

@@ -43,3 +43,5 @@ mod traits;
 mod transports;
 mod unround;
 mod watches;
+#[cfg(feature = "encryption")]
+mod wrong_keys;

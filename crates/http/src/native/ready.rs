@@ -74,6 +74,7 @@ pub(super) fn why_outside(view: &View<'_>) -> Option<String> {
         return Some(format!("no peer accepts this node, and {peer} refuses it because {flaw}"));
     }
     match view.why_not_synced() {
+        Some(_) if let Some(awaited) = view.awaited_seeds() => Some(awaited),
         Some(CommandError::NotSynced) if let Some(bytes) = view.bytes_fetched() => {
             Some(format!("not yet synchronised: fetching the state, {} kB so far", bytes / 1000))
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Agent, private_file, sleep};
+use crate::support::{Agent, sleep};
 
 fn verdict(agent: &Agent) -> Value {
     agent.get("/v1/tidings/verdict").json()
@@ -106,18 +106,52 @@ fn an_agent_that_gets_no_answers_suspects_a_cut_before_its_first_verdict() {
 #[test]
 fn the_alarms_of_a_new_cluster_last_until_it_has_formed() {
     let seeds = ["--join", "a:7946", "--join", "b:7946", "--join", "c:7946"];
-    let file = private_file("seed_majority = true");
-    let flags = [&["--config", file.path().to_str().unwrap()], &seeds[..]].concat();
-    let start = |name| Agent::start(name, &flags);
+    let start = |name| Agent::start(name, &seeds);
     let a = start("a");
     sleep(Duration::from_secs(90));
-    expect(&a, "critical", "not_ready", "");
+    expect(&a, "critical", "not_ready", "reaches 1 of 3 seeds: it waits for more than half");
     assert!(alarms(&a).iter().all(|it| it["open"] == true && it["ended_ms"].is_null()));
     let _others = ["b", "c"].map(start);
     a.wait_until_ready();
     assert_eq!(verdict(&a)["level"], "ok");
     let ended = &alarms(&a)[0];
     assert!(ended["ended_ms"].as_u64().unwrap() > ended["began_ms"].as_u64().unwrap(), "{ended}");
+}
+
+#[test]
+fn a_wiped_seed_behind_a_partition_accepts_no_write_and_gives_no_empty_answer() {
+    let seeds = ["--join", "a:7946", "--join", "b:7946", "--join", "c:7946"];
+    let [mut a, b, _c] = ["a", "b", "c"].map(|name| Agent::start(name, &seeds));
+    b.wait_until_ready();
+    assert_eq!(b.put("/v1/kv/limit", b"100").status, 200);
+    assert_eq!(b.put("/v1/agent/service/register", br#"{"Name": "web"}"#).status, 200);
+
+    a.kill();
+    b.network().erase_disk("a");
+    b.network().partition(["a"]);
+    let a = Agent::start("a", &seeds);
+    sleep(Duration::from_secs(90));
+    assert_eq!(a.put("/v1/kv/limit", b"1").status, 503);
+    for path in ["kv/limit", "kv/?recurse&stale", "health/service/web", "catalog/services?stale"] {
+        assert_eq!(a.get(&format!("/v1/{path}")).status, 503, "{path}");
+    }
+
+    b.network().heal();
+    a.wait_until_ready();
+    assert_eq!([&a, &b].map(|agent| agent.get("/v1/kv/limit?raw").text()), ["100", "100"]);
+}
+
+#[test]
+fn an_agent_that_has_run_alone_warns_if_its_new_seed_does_not_answer() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = ["--data-dir", folder.path().to_str().unwrap()];
+    let mut a = Agent::start("a", &data);
+    assert_eq!(a.put("/v1/kv/key", b"value").status, 200);
+    a.kill();
+
+    let a = Agent::start("a", &[&data[..], &["--join", "10.9.9.9:7946"]].concat());
+    sleep(Duration::from_secs(10));
+    expect(&a, "warning", "alone", "");
 }
 
 #[test]

@@ -650,6 +650,12 @@ impl<'a> View<'a> {
         (!self.synced()).then(|| self.node.swim.not_synced_error())
     }
 
+    /// Says which seeds this node waits for, if it has no data and has found no running cluster.
+    #[doc(hidden)]
+    pub fn awaited_seeds(&self) -> Option<String> {
+        self.node.lifecycle.awaited_seeds().map(ToString::to_string)
+    }
+
     /// Whether the start has skipped unreadable records, which other members have yet to supply.
     #[doc(hidden)]
     pub fn awaits_skipped_records(&self) -> bool {

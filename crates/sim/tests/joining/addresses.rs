@@ -146,7 +146,7 @@ fn an_empty_seed_that_is_cut_off_waits_or_raises_an_alarm() {
 fn most_seeds_start_a_cluster_and_a_node_with_data_needs_none() {
     for seed in 0..10 {
         let mut world = World::new(seed, recording());
-        let config = Config { seed_majority: true, ..lan_durable() };
+        let config = lan_durable();
         let seeds = [0, 1, 2, 3].map(|n| world.place(&format!("n{n}"), config.clone()));
         for host in 0..3 {
             world.set_join(host, &seeds);

@@ -67,6 +67,7 @@ impl Builder {
         };
         let state = State::of(home.shared());
         let mut config = Config::wan();
+        config.seed_majority = false; // a site must start while all other sites are down
         config.compression = home.shared().compresses;
         let mut builder = Builder::new(format!("{}.{site}", self.name))
             .keep_restored_health() // it has no services

@@ -13,7 +13,10 @@ use crate::node::lifecycle::search::{JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, WantedA
 impl LifecycleCx<'_> {
     pub(super) fn call_back(&mut self) {
         let table = self.swim.table();
+        let search = self.lifecycle.joins.search.as_ref().expect("only a search calls back");
         let mut higher = self.swim.live_at_distinct_addresses();
+        // A member that was skipped would be the root, and call nobody.
+        higher.retain(|&slot| !search.plan.skips(table.id(slot)));
         let peers = higher.len();
         higher.retain(|&slot| table.id(slot) > self.env.id);
         higher.sort_by_key(|&slot| table.id(slot));

@@ -37,7 +37,7 @@ use arriving::Arrival;
 use farewell::Farewell;
 use joining::{ATTEMPTS_MAX, Joins};
 use leaving::Leaving;
-use searching::SeedSearch;
+use searching::AwaitedSeeds;
 
 /// The state of joining and leaving.
 #[derive(Debug, Default)]
@@ -67,6 +67,10 @@ impl Lifecycle {
     /// Whether this node is still looking for its cluster.
     pub(crate) fn is_joining(&self) -> bool {
         self.joins.is_joining()
+    }
+
+    pub(crate) fn awaited_seeds(&self) -> Option<&AwaitedSeeds> {
+        self.joins.search.as_ref()?.awaited_seeds.as_ref()
     }
 
     pub(crate) fn set_unresolved_seeds(&mut self, names: usize) {
@@ -158,7 +162,7 @@ impl Drop for LifecycleCx<'_> {
             is_searching: search.is_some(),
             lacks_list: search.is_some_and(|search| !search.plan.has_list()),
             refused: search.and_then(|search| search.plan.refused()),
-            no_answer: search.and_then(SeedSearch::no_answer),
+            no_answer: search.and_then(|search| search.no_answer(self.swim.table().live().len())),
             admitted_by: self.lifecycle.arrival.as_ref().map(|arrival| arrival.through),
         });
     }

@@ -2,11 +2,13 @@
 //! because all nodes have just started, the one with the lowest id starts the cluster.
 //!
 //! A new node that reaches no seed does not start a cluster, unless it is a seed itself. Otherwise a
-//! wrong address would create a cluster of one node that looks healthy. With
-//! `seed_majority`, a node without state also needs an answer from most of its seeds.
+//! wrong address would create a cluster of one node that looks healthy. Unless `seed_majority` is
+//! off, a node without state also needs an answer from most of its seeds.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use crate::anti_entropy::digest::InSync;
 use crate::anti_entropy::peer::Peer;
@@ -18,7 +20,7 @@ use crate::io::{Alarm, CommandError, JoinFailure, Reply};
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::joining::SEARCH;
 use crate::node::lifecycle::search::{
-    ClusterSearch, PeerState, ROUND, SearchSituation, SearchStep, StoredState,
+    ClusterSearch, JOIN_REQUEST_TIMEOUT, PeerState, ROUND, SearchSituation, SearchStep, StoredState,
 };
 
 /// A search that is under way.
@@ -31,23 +33,82 @@ pub(crate) struct SeedSearch {
     unresolved: bool,
     /// This node has already announced in this round that it replaces an older identity.
     pub replaced_old: bool,
+    /// A part of the state that has arrived during the search does not count.
+    state: StoredState,
+    /// The entries that syncs had brought at the last step.
+    received: u64,
+    pub awaited_seeds: Option<AwaitedSeeds>,
 }
 
+/// The seeds that a node without state waits for before it starts a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AwaitedSeeds {
+    /// The seeds that have answered, this node included.
+    answered: usize,
+    missing: Vec<(SocketAddr, Option<JoinFailure>)>,
+    /// The seeds whose names have no address.
+    unresolved: usize,
+    needs_majority: bool,
+}
+
+impl AwaitedSeeds {
+    fn seeds(&self) -> usize {
+        self.answered + self.missing.len() + self.unresolved
+    }
+
+    /// The others may be a running cluster behind a partition.
+    fn are_half_or_more(&self) -> bool {
+        2 * self.answered <= self.seeds()
+    }
+
+    fn forbid_start(&self) -> bool {
+        self.needs_majority && self.are_half_or_more()
+    }
+}
+
+impl fmt::Display for AwaitedSeeds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (answered, seeds) = (self.answered, self.seeds());
+        write!(f, "this node has no data and reaches {answered} of {seeds} seeds: it waits for ")?;
+        f.write_str(match self.forbid_start() {
+            true => "more than half of them",
+            false => "the others, which may have the data",
+        })?;
+
+        for (addr, reason) in self.missing.iter().take(NAMED_MAX) {
+            write!(f, "; {addr}: {}", reason.unwrap_or(JoinFailure::Timeout))?;
+        }
+        if self.unresolved > 0 {
+            write!(f, "; a seed: {}", JoinFailure::Unresolved)?;
+        }
+        Ok(())
+    }
+}
+
+const NAMED_MAX: usize = 5;
+/// A stall is this much longer than the timeout of a request.
+const STALL_MARGIN: Duration = Duration::from_secs(1);
+
 impl SeedSearch {
-    fn new(me: NodeId, now: Time) -> SeedSearch {
+    fn new(me: NodeId, state: StoredState, now: Time) -> SeedSearch {
         SeedSearch {
             plan: ClusterSearch::new(me, now),
             at: now,
             unresolved: false,
             replaced_old: false,
+            state,
+            received: 0,
+            awaited_seeds: None,
         }
     }
 
-    /// The first address and why it does not answer, if none does.
-    pub(crate) fn no_answer(&self) -> Option<(Option<SocketAddr>, JoinFailure)> {
-        let first = self.plan.first_failure().map(|(addr, reason)| (Some(addr), reason));
+    /// An address and why it leads to no member, if none does or too many refuse this node's key.
+    pub(crate) fn no_answer(&self, live_peers: usize) -> Option<(Option<SocketAddr>, JoinFailure)> {
+        let with_address = |(addr, reason)| (Some(addr), reason);
+        let rejected = self.plan.rejected(live_peers).map(with_address);
+        let first = self.plan.first_failure().map(with_address);
         let unresolved = self.unresolved.then_some((None, JoinFailure::Unresolved));
-        first.or(unresolved).filter(|_| self.plan.is_unanswered())
+        rejected.or(first.or(unresolved).filter(|_| self.plan.is_unanswered()))
     }
 }
 
@@ -60,7 +121,7 @@ impl LifecycleCx<'_> {
         }
 
         self.swim().on_search_begun();
-        let mut search = SeedSearch::new(self.env.id, self.env.now.mono);
+        let mut search = SeedSearch::new(self.env.id, StoredState::Present, self.env.now.mono);
         search.plan.remember(members, self.gossip.peer_rng());
         self.lifecycle.joins.search = Some(search);
     }
@@ -76,8 +137,9 @@ impl LifecycleCx<'_> {
             return;
         }
         self.swim().on_search_begun();
+        let state = self.stored_state();
         let search = self.lifecycle.joins.search.get_or_insert_with(|| {
-            let mut search = SeedSearch::new(self.env.id, now);
+            let mut search = SeedSearch::new(self.env.id, state, now);
             if !self.swim.is_synced() {
                 // Until this node is synced, only the search contacts its earlier seeds.
                 let seeds = self.swim.seeds();
@@ -111,7 +173,8 @@ impl LifecycleCx<'_> {
         let now = self.env.now.mono;
         self.swim().on_search_begun();
         // The addresses that are known come next, with `Join`.
-        let later = || SeedSearch { at: now + ROUND, ..SeedSearch::new(self.env.id, now) };
+        let state = self.stored_state();
+        let later = || SeedSearch { at: now + ROUND, ..SeedSearch::new(self.env.id, state, now) };
         self.lifecycle.joins.search.get_or_insert_with(later).unresolved = true;
         Ok(Reply::Done)
     }
@@ -134,6 +197,8 @@ impl LifecycleCx<'_> {
         let nobody_to_ask =
             !search.plan.has_addresses() && (search.plan.is_seed() || !search.unresolved);
 
+        self.note_progress();
+        self.decide(|plan, situation, _| plan.review_wait(situation));
         self.run_round();
         while let Some(step) = self.decide(ClusterSearch::next_step) {
             match step {
@@ -146,9 +211,8 @@ impl LifecycleCx<'_> {
 
         if nobody_to_ask || self.ask_search(ClusterSearch::may_bootstrap) && self.may_begin() {
             self.start_cluster();
-        } else {
-            self.report_silence();
         }
+        self.report_wait();
 
         // Addresses that do not answer need not delay this node: `contact_seed` keeps trying the
         // seeds, and members that list a lost node contact it.
@@ -159,6 +223,16 @@ impl LifecycleCx<'_> {
             self.swim.contact_seed_soon();
         } else if let Some(search) = &mut self.lifecycle.joins.search {
             search.at = search.plan.deadline(now);
+        }
+    }
+
+    fn note_progress(&mut self) {
+        let (received, now) = (self.env.stats.sync_entries_received, self.env.now.mono);
+        let search = self.lifecycle.joins.search.as_mut().expect("only a search has progress");
+
+        if search.received < received || self.env.slow_responses.is_any_moving(now) {
+            search.received = received;
+            search.plan.on_progress(now);
         }
     }
 
@@ -197,7 +271,9 @@ impl LifecycleCx<'_> {
     }
 
     fn situation<'a>(&self, is_live: &'a dyn Fn(NodeId) -> bool) -> SearchSituation<'a> {
-        let lowest = self.swim.lowest_peer().map(|slot| self.swim.table().id(slot));
+        let search = self.lifecycle.joins.search.as_ref().expect("only a search has a situation");
+        let lowest = self.swim.lowest_peer(|id| !search.plan.skips(id));
+        let lowest = lowest.map(|slot| self.swim.table().id(slot));
         SearchSituation {
             now: self.env.now.mono,
             own: if self.swim.is_synced() { PeerState::Synced } else { PeerState::Searching },
@@ -206,11 +282,15 @@ impl LifecycleCx<'_> {
             live_peers: self.swim.table().live().len(),
             lowest: lowest.filter(|&lowest| lowest < self.env.id),
             is_live,
+            stall: JOIN_REQUEST_TIMEOUT.max(self.env.config.probe_period) + STALL_MARGIN,
         }
     }
 
     /// A member has sent all of its state and said whether it is in sync itself.
     pub(crate) fn on_state_received(&mut self, peer: NodeId, in_sync: InSync) {
+        let state = self.stored_state();
+        self.lifecycle.joins.search.iter_mut().for_each(|search| search.state = state);
+
         let completes = self.tell_search(|plan| plan.on_state_received(peer, in_sync));
         if self.swim.is_synced() || in_sync != InSync::Yes {
             return;
@@ -225,7 +305,7 @@ impl LifecycleCx<'_> {
     }
 
     fn become_synced(&mut self) {
-        self.swim.set_synced(true);
+        self.swim().on_synced();
 
         let search = self.lifecycle.joins.search.as_ref();
         if search.is_some_and(|search| search.plan.has_met_searchers()) {
@@ -233,11 +313,22 @@ impl LifecycleCx<'_> {
         }
     }
 
-    fn report_silence(&mut self) {
-        if !self.swim.is_synced()
-            && let Some(search) = &self.lifecycle.joins.search
-            && let (None, Some((addr, reason))) = (search.plan.refused(), search.no_answer())
-        {
+    /// Says why this node is not synced, where an operator can help.
+    fn report_wait(&mut self) {
+        let awaited = self.awaited_seeds().filter(|_| self.may_begin());
+        let search = self.lifecycle.joins.search.as_mut().expect("only a search waits");
+        let is_starting = !self.swim.is_synced() && search.plan.refused().is_none();
+        let has_failure = |it: &AwaitedSeeds| {
+            it.unresolved > 0 || it.missing.iter().any(|(_, reason)| reason.is_some())
+        };
+        search.awaited_seeds =
+            awaited.filter(|it| is_starting && search.plan.count_synced() == 0 && has_failure(it));
+
+        let live_peers = self.swim.table().live().len();
+        if let Some(awaited) = search.awaited_seeds.as_ref().filter(|it| it.forbid_start()) {
+            let (answered, seeds) = (awaited.answered, awaited.seeds());
+            self.env.alarm(Alarm::TooFewSeeds { answered, seeds });
+        } else if is_starting && let Some((addr, reason)) = search.no_answer(live_peers) {
             self.env.alarm(Alarm::NoSeed { addr, reason });
         }
     }
@@ -246,22 +337,21 @@ impl LifecycleCx<'_> {
     fn may_begin(&self) -> bool {
         let search = self.lifecycle.joins.search.as_ref();
         let is_seed = search.is_some_and(|search| search.plan.is_seed());
-        let was_member = self.lifecycle.joins.remembers_members() || self.has_state();
-        is_seed || was_member || !self.swim.table().live().is_empty()
+        is_seed || self.has_state() || !self.swim.table().live().is_empty()
     }
 
-    /// Declares this node synced: its own state is the state of the cluster. With `seed_majority`,
-    /// it may have to wait instead.
+    /// Declares this node synced, unless it has to wait for its seeds: its own state is the state of
+    /// the cluster.
     fn start_cluster(&mut self) {
-        if self.swim.is_synced() {
+        let awaited = self.awaited_seeds();
+        if self.swim.is_synced() || awaited.as_ref().is_some_and(AwaitedSeeds::forbid_start) {
             return;
         }
-        if let Some((answered, seeds)) = self.minority_of_seeds() {
-            if self.env.config.seed_majority {
-                return self.env.alarm(Alarm::TooFewSeeds { answered, seeds });
-            }
+
+        if let Some(awaited) = awaited.filter(AwaitedSeeds::are_half_or_more) {
+            let (answered, seeds) = (awaited.answered, awaited.seeds());
             self.env.alarm(Alarm::StartedAlone { answered, seeds });
-        } else if self.swim.table().live().is_empty() && self.swim.absent().next().is_some() {
+        } else if self.swim.table().live().is_empty() && self.misses_anybody() {
             self.env.alarm(Alarm::Alone { id: self.env.id });
         }
         self.env.stats.bootstraps += 1;
@@ -269,14 +359,21 @@ impl LifecycleCx<'_> {
         self.become_synced();
     }
 
-    /// How many of its seeds have answered a node without state, and how many there are, unless
-    /// most have. The others may be a running cluster behind a partition.
-    fn minority_of_seeds(&self) -> Option<(usize, usize)> {
-        let search = self.lifecycle.joins.search.as_ref()?;
-        let (answered, silent) = search.plan.count_seeds();
-        let missing = silent + self.lifecycle.joins.unresolved_seeds.max(search.unresolved.into());
-        (!self.has_state() && missing > 0 && answered <= missing)
-            .then_some((answered, answered + missing))
+    fn misses_anybody(&self) -> bool {
+        let search = self.lifecycle.joins.search.as_ref().expect("only a search bootstraps");
+        self.swim.absent().next().is_some() || search.unresolved || search.plan.has_addresses()
+    }
+
+    /// `None` if this node has state, or all its seeds have answered.
+    fn awaited_seeds(&self) -> Option<AwaitedSeeds> {
+        let search = self.lifecycle.joins.search.as_ref().filter(|_| !self.has_state())?;
+        let awaited = AwaitedSeeds {
+            answered: search.plan.count_answered_seeds(),
+            missing: search.plan.missing_seeds(),
+            unresolved: self.lifecycle.joins.unresolved_seeds.max(search.unresolved.into()),
+            needs_majority: self.env.config.seed_majority,
+        };
+        (awaited.answered < awaited.seeds()).then_some(awaited)
     }
 
     /// What this node reports about its own progress to a peer that syncs with it.
@@ -294,6 +391,17 @@ impl LifecycleCx<'_> {
     }
 
     fn has_state(&self) -> bool {
-        !self.replica.store().vector().is_empty() || self.majority.has_returned(self.swim)
+        let search = self.lifecycle.joins.search.as_ref();
+        search.is_some_and(|search| search.state == StoredState::Present)
+            || self.majority.has_returned(self.swim)
+    }
+
+    /// A cluster without keys has state too: a node stores its members once it is synced.
+    fn stored_state(&self) -> StoredState {
+        let has_keys = !self.replica.store().vector().is_empty();
+        match has_keys || self.lifecycle.joins.remembers_members() {
+            true => StoredState::Present,
+            false => StoredState::Absent,
+        }
     }
 }

@@ -57,10 +57,12 @@ pub(crate) enum JoinAnswer {
 }
 
 impl Swim {
-    /// The live member with the lowest id. One that is still listed at this node's address is gone.
-    pub(crate) fn lowest_peer(&self) -> Option<Slot> {
+    /// The live member with the lowest id that `counts`. One that is still listed at this node's
+    /// address is gone.
+    pub(crate) fn lowest_peer(&self, counts: impl Fn(NodeId) -> bool) -> Option<Slot> {
         let is_elsewhere = |&slot: &Slot| self.table.addr(slot) != self.me().addr;
         let peers = self.table.live().iter().copied().filter(is_elsewhere);
+        let peers = peers.filter(|&slot| counts(self.table.id(slot)));
         peers.min_by_key(|&slot| self.table.id(slot))
     }
 }
@@ -151,7 +153,7 @@ impl SwimCx<'_> {
         let table = &self.swim.table;
         let is_news = |&slot: &Slot| table.id(slot) < joiner.min(self.env.id);
 
-        for slot in self.swim.lowest_peer().filter(is_news).into_iter().chain([ME]) {
+        for slot in self.swim.lowest_peer(|_| true).filter(is_news).into_iter().chain([ME]) {
             self.swim.put_member(slot, response);
             self.env.stats.sync_records_sent += 1;
         }

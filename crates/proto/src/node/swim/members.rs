@@ -683,6 +683,8 @@ impl SwimCx<'_> {
         }
 
         match known {
+            // The next start takes members on the disk as proof that it has their state too.
+            true if !self.swim.synced => {}
             true => self.env.journal.store_member(self.swim.table.facts(slot)),
             false => self.env.journal.delete_member(self.swim.table.id(slot)),
         }

@@ -57,9 +57,10 @@ impl SwimCx<'_> {
             self.swim.announcement_requests = RECALLS_MAX;
             self.dismiss_agreed_losses();
             self.recontact_lost();
+            self.recontact_unmet();
             self.recontact_forgotten();
             self.check_unconfirmed();
-            self.contact_seed();
+            self.contact_seeds();
             self.review_obstacles();
             self.review_loss();
             self.review_tags();

@@ -95,6 +95,22 @@ impl SwimCx<'_> {
         }
     }
 
+    /// Contacts members that only the disk knows, as often as lost ones. They are listed as failed only
+    /// later, and may have started a cluster of their own behind a partition.
+    pub(super) fn recontact_unmet(&mut self) {
+        if self.swim.unmet.len() == 0 || self.swim.joining.is_searching {
+            return;
+        }
+
+        let wanted = self.env.config.recontacts * self.swim.unmet.len();
+        if self.swim.rng_probe.chance((wanted as f64 / self.swim.table.size() as f64).min(1.0)) {
+            let place = self.swim.rng_probe.index(self.swim.unmet.len());
+            let (id, addr) = self.swim.unmet.nth(place);
+            self.env.stats.recontacts += 1;
+            self.contact(id, addr);
+        }
+    }
+
     /// Now and then contacts a member that is no longer listed. After a long cut, all the members
     /// that its side knows of this one may have been replaced.
     pub(super) fn recontact_forgotten(&mut self) {

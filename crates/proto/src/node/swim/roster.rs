@@ -2,6 +2,7 @@
 //! ended, and whether all members understand the newest entries.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::id::NodeId;
@@ -37,6 +38,11 @@ impl Unmet {
 
     pub(super) fn has_namesake(&self, facts: &Facts) -> bool {
         self.members.values().any(|it| it.addr == facts.addr && it.name == facts.name)
+    }
+
+    pub(super) fn nth(&self, place: usize) -> (NodeId, SocketAddr) {
+        let facts = self.members.values().nth(place).expect("the place is below the length");
+        (facts.id, facts.addr)
     }
 
     pub(crate) fn remove(&mut self, id: NodeId) {
@@ -150,6 +156,14 @@ impl Swim {
 }
 
 impl SwimCx<'_> {
+    /// This node has the state of its cluster now, and so may remember the members.
+    pub(crate) fn on_synced(&mut self) {
+        self.swim.synced = true;
+        for slot in [self.swim.table.live(), self.swim.table.lost()].concat() {
+            self.persist_member(slot, true);
+        }
+    }
+
     /// Lists the members that only the disk knows as failed. Then operators see them, and members
     /// that join later wait for them too. Every record that such a member sends wins against this.
     ///

@@ -1,8 +1,10 @@
 //! Keeps the seeds, and contacts them so that the parts of a partitioned cluster find each other.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use crate::base::id::NodeId;
+use crate::base::time::Time;
 use crate::io::{CommandError, Reply};
 use crate::limits::SEEDS_MAX;
 use crate::node::swim::{Swim, SwimCx};
@@ -12,6 +14,14 @@ pub(super) struct Seed {
     pub addr: SocketAddr,
     /// The node that last answered at this address.
     id: Option<NodeId>,
+    /// When that node was last a live member.
+    live_at: Option<Time>,
+}
+
+impl Seed {
+    fn new(addr: SocketAddr) -> Seed {
+        Seed { addr, id: None, live_at: None }
+    }
 }
 
 /// The next seed to contact, and the number of probe periods until then.
@@ -29,7 +39,7 @@ impl Swim {
     pub(crate) fn add_seeds(&mut self, addrs: &[SocketAddr]) {
         for &addr in addrs {
             if self.seeds.len() < SEEDS_MAX && !self.seeds().any(|seed| seed == addr) {
-                self.seeds.push(Seed { addr, id: None });
+                self.seeds.push(Seed::new(addr));
             }
         }
     }
@@ -44,36 +54,63 @@ impl SwimCx<'_> {
         if addrs.len() > SEEDS_MAX {
             return Err(CommandError::Full { what: "seeds", max: SEEDS_MAX });
         }
-        let id_at = |addr| self.swim.seeds.iter().find(|seed| seed.addr == addr)?.id;
-        self.swim.seeds = addrs.into_iter().map(|addr| Seed { addr, id: id_at(addr) }).collect();
+        let known = |addr| self.swim.seeds.iter().find(|seed| seed.addr == addr).cloned();
+        self.swim.seeds = addrs.into_iter().map(|it| known(it).unwrap_or(Seed::new(it))).collect();
         Ok(Reply::Done)
     }
 
-    /// Contacts one seed every `seed_every` periods. Seeds that are live members are skipped,
-    /// because regular probes reach them.
-    pub(super) fn contact_seed(&mut self) {
+    /// Contacts at most one seed in this period. Seeds that are live members are skipped, because
+    /// regular probes reach them.
+    pub(super) fn contact_seeds(&mut self) {
         self.swim.seed_turn.countdown = self.swim.seed_turn.countdown.saturating_sub(1);
         // A node that is not synced asks its seeds to admit it. A node that was refused its name must
         // not become a member through the sync that would follow.
-        let joins = !self.swim.synced || self.swim.joining.refused.is_some();
-        if self.swim.seed_turn.countdown > 0 || self.swim.seeds.is_empty() || joins {
+        if !self.swim.synced || self.swim.joining.refused.is_some() {
             return;
         }
-        self.swim.seed_turn.countdown = self.env.config.seed_every;
-        let own = self.swim.me().addr;
-        for _ in 0..self.swim.seeds.len() {
-            self.swim.seed_turn.next = (self.swim.seed_turn.next + 1) % self.swim.seeds.len();
-            let seed = &self.swim.seeds[self.swim.seed_turn.next];
-            let known = seed.id.and_then(|id| self.swim.table.find(id));
-            let live = known.is_some_and(|slot| {
-                self.swim.table.is_live(slot) && self.swim.table.addr(slot) == seed.addr
-            });
-            if !live && seed.addr != own {
-                let addr = seed.addr;
-                self.env.stats.seed_contacts += 1;
-                return self.contact(NodeId::default(), addr);
+
+        let now = self.env.now.mono;
+        let Swim { seeds, table, .. } = &mut *self.swim;
+        for seed in seeds {
+            let slot = seed.id.and_then(|id| table.find(id));
+            if slot.is_some_and(|slot| table.is_live(slot) && table.addr(slot) == seed.addr) {
+                seed.live_at = Some(now);
             }
         }
+
+        if let Some(addr) = self.seed_in_turn().or_else(|| self.seed_just_lost()) {
+            self.env.stats.seed_contacts += 1;
+            self.contact(NodeId::default(), addr);
+        }
+    }
+
+    /// One of the missing seeds, every `seed_every` periods.
+    fn seed_in_turn(&mut self) -> Option<SocketAddr> {
+        let own = self.swim.me().addr;
+        let Swim { seeds, seed_turn: turn, .. } = &mut *self.swim;
+        if turn.countdown > 0 || seeds.is_empty() {
+            return None;
+        }
+
+        turn.countdown = self.env.config.seed_every;
+        (0..seeds.len()).find_map(|_| {
+            turn.next = (turn.next + 1) % seeds.len();
+            let seed = &seeds[turn.next];
+            (seed.live_at != Some(self.env.now.mono) && seed.addr != own).then_some(seed.addr)
+        })
+    }
+
+    /// A sole seed that returns without its data cannot tell that from a first start, and serves an
+    /// empty cluster until a member finds it.
+    fn seed_just_lost(&mut self) -> Option<SocketAddr> {
+        let now = self.env.now.mono;
+        let is_recent = |at: Time| at < now && now.since(at) <= LOSS_WATCHED;
+        let lost = self.swim.seeds.iter().filter(|seed| seed.live_at.is_some_and(is_recent));
+        let lost = Vec::from_iter(lost.map(|seed| seed.addr));
+
+        let share = (LOSS_CONTACTS * lost.len()) as f64 / self.swim.table.size() as f64;
+        let rng = &mut self.swim.rng_probe;
+        (!lost.is_empty() && rng.chance(share.min(1.0))).then(|| lost[rng.index(lost.len())])
     }
 
     pub(crate) fn on_seed_answered(&mut self, addr: SocketAddr, id: NodeId) {
@@ -82,3 +119,7 @@ impl SwimCx<'_> {
         }
     }
 }
+
+/// For so long after the loss of a seed, about so many members contact it in each probe period.
+const LOSS_WATCHED: Duration = Duration::from_secs(60);
+const LOSS_CONTACTS: usize = 3;

@@ -44,6 +44,11 @@ impl ClusterSearch {
         self.on_answer(peer.addr, LastAnswer::Offer(peer.id));
     }
 
+    /// Something has arrived that brings this node closer to its cluster.
+    pub(crate) fn on_progress(&mut self, now: Time) {
+        self.patience.on_progress(now);
+    }
+
     /// Bytes of a list are arriving. Returns whether to fetch the rest.
     pub(crate) fn on_list_progress(&mut self, from: SocketAddr, now: Time) -> bool {
         let is_free = !self.has_list && !self.is_receiving_list(now);
@@ -117,6 +122,16 @@ impl ClusterSearch {
     }
 
     fn on_answer(&mut self, addr: SocketAddr, answer: LastAnswer) {
+        let counts = self.roster.contains(addr) || self.roster.is_empty();
+        match answer {
+            LastAnswer::Failure(reason @ (JoinFailure::NoSharedKey | JoinFailure::Certificate))
+                if counts =>
+            {
+                self.rejecting.insert(addr, reason)
+            }
+            _ => self.rejecting.remove(&addr),
+        };
+
         let was_transfer = self.transfer.take_if(|transfer| transfer.from == addr).is_some();
         let Some(contact) = self.contact(addr) else { return };
 

@@ -127,6 +127,21 @@ impl SearchContact {
         }
     }
 
+    pub(super) fn failure(&self) -> Option<JoinFailure> {
+        match self.answer {
+            LastAnswer::Failure(reason) => Some(reason),
+            LastAnswer::Nothing | LastAnswer::Offer(_) | LastAnswer::Member(_) => None,
+        }
+    }
+
+    pub(super) fn is_synced(&self) -> bool {
+        match self.answer {
+            LastAnswer::Offer(_) => true,
+            LastAnswer::Member(admission) => admission.peer == PeerState::Synced,
+            LastAnswer::Nothing | LastAnswer::Failure(_) => false,
+        }
+    }
+
     /// Why the cluster refuses to admit this node, if it does.
     pub(super) fn refusal(&self) -> Option<JoinFailure> {
         match self.answer {
@@ -165,16 +180,15 @@ impl SearchContact {
                 JoinFailure::Timeout => !has_waited(SILENCE),
                 JoinFailure::Broken => waited < SILENCE,
                 JoinFailure::Foreign | JoinFailure::NoAddress | JoinFailure::Unresolved => false,
-                JoinFailure::NameTaken
-                | JoinFailure::IdentityTaken
-                | JoinFailure::NoSharedKey
-                | JoinFailure::Certificate => true,
+                // A node with state counts these instead (`ClusterSearch::rejected`).
+                JoinFailure::NoSharedKey | JoinFailure::Certificate => own == StoredState::Absent,
+                JoinFailure::NameTaken | JoinFailure::IdentityTaken => true,
             },
         }
     }
 }
 
-/// Whether this node has keys or a vote from an earlier run.
+/// Whether this node has keys, members or a vote from an earlier run, or all keys of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoredState {
     Present,

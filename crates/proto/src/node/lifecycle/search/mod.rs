@@ -7,17 +7,20 @@
 //! 4. If a member with a lower id is searching too, it waits. That member, or one that has synced
 //!    with it, calls back.
 //! 5. Requests are repeated only in *rounds*, whose pause grows with the age of the search.
+//! 6. A node with stored state does not let one host hold it up. It waits only while there is
+//!    progress (`patience.rs`), and goes on past hosts with another key if they are fewer.
 //!
 //! `searching.rs` carries out the steps.
 
 mod answers;
 mod contact;
+mod patience;
 mod roster;
 mod steps;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -29,6 +32,7 @@ use crate::base::time::Time;
 use crate::io::JoinFailure;
 pub(crate) use contact::{ContactOrigin, PeerState, StoredState};
 use contact::{LastAnswer, MemberAdmission, RequestStage, SearchContact, Weight};
+use patience::Patience;
 use roster::Roster;
 
 /// Addresses contacted at the same time.
@@ -42,7 +46,12 @@ pub(crate) const ROUND: Duration = Duration::from_millis(250);
 pub(crate) struct ClusterSearch {
     me: NodeId,
     began: Time,
+    /// When the pass by ids began, or went on after a member that was skipped.
+    pass_began: Time,
     roster: Roster,
+    patience: Patience,
+    /// The addresses that last refused this node's key or certificate. `contacts` may forget them.
+    rejecting: BTreeMap<SocketAddr, JoinFailure>,
     /// The seeds first.
     contacts: Vec<SearchContact>,
     /// Whether any request was sent. Only the first one asks for the list at once.
@@ -50,6 +59,8 @@ pub(crate) struct ClusterSearch {
     /// Whether the first request was of no use.
     is_widened: bool,
     transfer: Option<Transfer>,
+    /// The member whose state was requested last, and when.
+    download: Option<(NodeId, Time)>,
     /// Whether a synced member has sent its whole list. Those of other nodes may lack members.
     has_list: bool,
     has_met_searcher: bool,
@@ -78,9 +89,11 @@ pub(crate) struct SearchSituation<'a> {
     /// Whether a download of state is running.
     pub is_downloading: bool,
     pub live_peers: usize,
-    /// The live member with the lowest id, if that is below this node's.
+    /// The live member with the lowest id that is not skipped, if that is below this node's.
     pub lowest: Option<NodeId>,
     pub is_live: &'a dyn Fn(NodeId) -> bool,
+    /// After so long without progress, a request has timed out and none has followed.
+    pub stall: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,11 +116,15 @@ impl ClusterSearch {
         ClusterSearch {
             me,
             began: now,
+            pass_began: now,
             roster: Roster::default(),
+            patience: Patience::new(now),
+            rejecting: BTreeMap::new(),
             contacts: Vec::new(),
             has_asked: false,
             is_widened: false,
             transfer: None,
+            download: None,
             has_list: false,
             has_met_searcher: false,
             serves_newcomer: false,
@@ -136,6 +153,7 @@ impl ClusterSearch {
         self.contacts
             .retain(|contact| contact.origin != ContactOrigin::Seed || contact.member().is_some());
         self.contacts.iter_mut().for_each(|contact| contact.origin = ContactOrigin::Member);
+        self.rejecting.retain(|&addr, _| self.roster.contains(addr));
         self.is_seed = false;
     }
 }
@@ -174,12 +192,34 @@ impl ClusterSearch {
         self.contacts.iter().any(|contact| contact.addr == addr && is_slow(contact))
     }
 
-    /// The number of seeds that have answered or are this node, and the number of the others. A node
-    /// that answers at several addresses counts once.
-    pub(crate) fn count_seeds(&self) -> (usize, usize) {
+    /// The number of seeds that have answered or are this node. A node that answers at several
+    /// addresses counts once.
+    pub(crate) fn count_answered_seeds(&self) -> usize {
         let met = BTreeSet::from_iter(self.seeds().filter_map(SearchContact::member));
-        let others = self.seeds().filter(|seed| seed.member().is_none()).count();
-        (met.len() + usize::from(self.is_seed), others)
+        met.len() + usize::from(self.is_seed)
+    }
+
+    /// The seeds at which no member has answered, each with the reason once a request has failed.
+    pub(crate) fn missing_seeds(&self) -> Vec<(SocketAddr, Option<JoinFailure>)> {
+        let missing = self.seeds().filter(|seed| seed.member().is_none());
+        missing.map(|seed| (seed.addr, seed.failure())).collect()
+    }
+
+    pub(crate) fn skips(&self, member: NodeId) -> bool {
+        self.patience.skips(member)
+    }
+
+    /// An address that refuses this node's key or certificate, unless more members accept it, itself
+    /// included. Otherwise a few hosts with a wrong key would serve as a cluster of their own.
+    pub(crate) fn rejected(&self, live_peers: usize) -> Option<(SocketAddr, JoinFailure)> {
+        let (&addr, &reason) = self.rejecting.first_key_value()?;
+        (self.rejecting.len() > live_peers).then_some((addr, reason))
+    }
+
+    /// The members that have said that they are synced.
+    pub(crate) fn count_synced(&self) -> usize {
+        let synced = self.contacts.iter().filter(|contact| contact.is_synced());
+        BTreeSet::from_iter(synced.filter_map(SearchContact::member)).len()
     }
 
     /// Why the cluster refuses to admit this node, if it does.
@@ -198,18 +238,15 @@ impl ClusterSearch {
     }
 
     pub(crate) fn first_failure(&self) -> Option<(SocketAddr, JoinFailure)> {
-        self.contacts.iter().find_map(|contact| match contact.answer {
-            LastAnswer::Failure(reason) => Some((contact.addr, reason)),
-            LastAnswer::Nothing | LastAnswer::Offer(_) | LastAnswer::Member(_) => None,
-        })
+        self.contacts.iter().find_map(|contact| Some((contact.addr, contact.failure()?)))
     }
 
     /// Whether this node has asked all that it has to ask, and none of them is synced.
     pub(crate) fn has_asked_all(&self, situation: &SearchSituation<'_>) -> bool {
         // Thousands of silent hosts would take minutes. Those among them that start later find this
         // node by themselves, unless its cluster is a tiny part of what they remember.
-        let is_patient =
-            situation.live_peers == 0 || situation.now.since(self.began) < JOIN_REQUEST_TIMEOUT;
+        let is_patient = situation.live_peers == 0
+            || situation.now.since(self.pass_began) < JOIN_REQUEST_TIMEOUT;
         let skips_rest = |weight| weight == Weight::Optional && !is_patient;
         let has_passed_all = self.roster.weight_of_upcoming(self.me).is_none_or(skips_rest);
 
@@ -229,12 +266,17 @@ impl ClusterSearch {
         (has_passed_all || self.defers(situation)) && !self.contacts.iter().any(is_open)
     }
 
-    /// Whether no member that this node has asked can still find a synced one.
+    /// Whether no member that this node has asked can still find a synced one, or says so in time.
     pub(crate) fn may_bootstrap(&self, situation: &SearchSituation<'_>) -> bool {
         let mut asked = self.contacts.iter().filter_map(|it| self.wanted_state(it, situation));
+        let mut all_agree = || {
+            asked.all(|admission| admission.in_sync == Some(InSync::NoMemberIs))
+                && self.has_asked_all(situation)
+        };
+
         situation.lowest.is_none()
-            && asked.all(|admission| admission.in_sync == Some(InSync::NoMemberIs))
-            && self.has_asked_all(situation)
+            && self.rejected(situation.live_peers).is_none()
+            && (all_agree() || self.gives_up(situation))
     }
 
     /// Whether the node is in a cluster, and has asked each seed once.
@@ -254,6 +296,19 @@ impl ClusterSearch {
     /// Whether some members were searching at the same time as this node.
     pub(crate) fn has_met_searchers(&self) -> bool {
         self.has_met_searcher
+    }
+
+    /// If several members are synced and none sends its state, the fault is likely to be here.
+    fn gives_up(&self, situation: &SearchSituation<'_>) -> bool {
+        self.is_returning()
+            && self.patience.has_stalled(situation.stall, situation.now)
+            && self.refused().is_none()
+            && self.count_synced() <= 1
+    }
+
+    /// Whether the disk names members, and so has the state that this node has shared with them.
+    fn is_returning(&self) -> bool {
+        !self.roster.is_empty()
     }
 
     fn seeds(&self) -> impl Iterator<Item = &SearchContact> {
@@ -293,7 +348,7 @@ impl ClusterSearch {
 
         let mut members = self.contacts.iter().filter_map(SearchContact::admission);
         members.any(|MemberAdmission { id, .. }| {
-            id < self.me && self.roster.has_passed(id) && (situation.is_live)(id)
+            id < self.me && self.roster.has_passed(id) && (situation.is_live)(id) && !self.skips(id)
         })
     }
 }

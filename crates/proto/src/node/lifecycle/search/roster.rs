@@ -90,7 +90,12 @@ impl Roster {
     }
 
     pub(super) fn names(&self, id: NodeId) -> bool {
-        self.members.binary_search_by_key(&id, |member| member.id).is_ok()
+        self.address_of(id).is_some()
+    }
+
+    pub(super) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
+        let place = self.members.binary_search_by_key(&id, |member| member.id).ok()?;
+        Some(self.members[place].addr)
     }
 
     pub(super) fn on_searcher(&mut self, id: NodeId) {

@@ -19,6 +19,19 @@ impl ClusterSearch {
         self.next_round.min(now + ROUND)
     }
 
+    /// Stops waiting for the member with the lowest id if it makes no progress.
+    pub(crate) fn review_wait(&mut self, situation: &SearchSituation<'_>) {
+        let SearchSituation { lowest, stall, now, own, .. } = *situation;
+        let waits = self.is_returning() && own == PeerState::Searching;
+
+        if waits && let Some(skipped) = self.patience.wait_for(lowest, stall, now) {
+            self.pass_began = now;
+            if let Some(addr) = self.roster.address_of(skipped) {
+                self.enlist(addr, Weight::Poll).weight = Weight::Poll;
+            }
+        }
+    }
+
     /// Begins a round if one is due, and says whether it has. `peer` is a random live member.
     pub(crate) fn run_round(
         &mut self,
@@ -126,11 +139,16 @@ impl ClusterSearch {
     /// The state is requested from one member at a time, so that it is not transferred twice, and in
     /// turn, so that a member that withholds it is not the only one that is ever asked.
     fn next_download(&mut self, situation: &SearchSituation<'_>) -> Option<Peer> {
-        if situation.is_downloading {
+        // A download takes long to time out, so another member is asked beside one that is stuck.
+        let running = self.download.filter(|_| situation.is_downloading);
+        let is_stuck =
+            |(_, began)| self.patience.is_stuck_since(began, situation.stall, situation.now);
+        if situation.is_downloading && !running.is_some_and(is_stuck) {
             return None;
         }
 
         let is_due = |admission: &MemberAdmission| match situation.own {
+            _ if running.is_some_and(|(member, _)| member == admission.id) => false,
             PeerState::Searching => admission.state_asked < Some(self.round_began),
             PeerState::Synced => admission.state_asked.is_none() && admission.in_sync.is_none(),
         };
@@ -138,9 +156,14 @@ impl ClusterSearch {
             Some((self.wanted_state(contact, situation).filter(is_due)?, contact.addr))
         });
         let (admission, addr) = wanted.min_by_key(|(admission, _)| {
-            (admission.state_asked, admission.peer == PeerState::Searching)
+            (
+                self.skips(admission.id),
+                admission.state_asked,
+                admission.peer == PeerState::Searching,
+            )
         })?;
 
+        self.download = Some((admission.id, situation.now));
         let state_asked = Some(situation.now);
         let contact = self.contact(addr).expect("it was found above");
         contact.answer = LastAnswer::Member(MemberAdmission { state_asked, ..admission });
@@ -230,6 +253,7 @@ impl ClusterSearch {
                 return None;
             }
 
+            self.patience.on_new_member_asked(situation.now);
             let Some((member, weight)) = self.roster.next_by_id(self.me) else { continue };
             if self.enlist(member.addr, weight).is_new() {
                 return Some(member.addr);
@@ -249,8 +273,10 @@ impl ClusterSearch {
 
     fn plan_repeats(&mut self, situation: &SearchSituation<'_>) {
         let defers = self.defers(situation);
+        let is_rejected = self.rejected(situation.live_peers).is_some();
         let is_repeated = |contact: &&SearchContact| {
-            let is_needed = contact.origin == ContactOrigin::Seed && !defers;
+            let is_needed = contact.origin == ContactOrigin::Seed && !defers
+                || is_rejected && self.rejecting.contains_key(&contact.addr);
             let is_open = contact.answer == LastAnswer::Nothing || self.is_open(contact, situation);
             contact.request == RequestStage::Ended
                 && contact.member().is_none()

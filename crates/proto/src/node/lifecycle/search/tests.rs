@@ -38,6 +38,7 @@ impl Searcher {
             live_peers: self.live.len(),
             lowest: self.live.first().copied().filter(|&lowest| lowest < self.search.me),
             is_live: &|id| self.live.contains(&id),
+            stall: Duration::from_secs(4),
         };
         run(&mut self.search, &situation, &mut self.rng)
     }
