@@ -117,7 +117,8 @@ impl Site {
 
     fn command(&self) -> Command {
         let mut command = tidings();
-        command.current_dir(&self.dir).env_clear();
+        // Without the variable, an agent would find the caller's home in /etc/passwd.
+        command.current_dir(&self.dir).env_clear().env("XDG_STATE_HOME", self.dir.path());
         command
     }
 }
