@@ -70,7 +70,7 @@ pub(crate) enum Command {
     Join(join::Flags),
     /// Make the agent leave the cluster and stop. A voter first hands its role to a spare voter.
     Leave(super::leave::Flags),
-    /// Check whether a member can stop now without the loss of a quorum.
+    /// Check whether a member can stop now without the loss of a quorum or of keys.
     CanStop(super::can_stop::Flags),
     /// Mark one failed member, or all of them, as having left.
     ForceLeave(force_leave::Flags),

@@ -236,6 +236,8 @@ pub enum Command {
     /// Wait until enough members have applied something. `timeout` defaults to three times the
     /// expected time for an update to reach all members.
     Await { what: Awaited, need: Receipt, durable: bool, timeout: Option<Duration> },
+    /// Wait until another live member has all entries that this node has now.
+    AwaitCopies { timeout: Duration },
     /// Ask all members how they received the latest write of a key. The reply has the answers that
     /// arrived in time.
     Trace { keyspace: String, key: Vec<u8>, timeout: Option<Duration> },
@@ -549,7 +551,8 @@ pub struct FreeMember {
 pub enum Ownership {
     /// No member is missing, or this side continues. It may take over what the lost members owned.
     Yes,
-    /// Members were lost a moment ago. Keep what you own, but take over nothing.
+    /// Members were lost a moment ago. Keep what you own, but take over nothing. Without a
+    /// `split_policy`, this is the only answer.
     Undecided,
     /// The other side continues, or no side does. Give up what you own.
     No,

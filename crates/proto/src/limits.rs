@@ -323,8 +323,14 @@ pub const AGGREGATES_MAX: usize = 64;
 /// Peers with which one epoch of an aggregate exchanges values. A further one receives no answer.
 pub const AGGREGATE_PEERS_MAX: usize = 1024;
 
-/// How long a leaving node tries to hand its data over. It then leaves all the same.
+/// How long a leaving node tries to hand its data over without progress. It then leaves all the same.
 pub const HANDOVER_MAX: Duration = Duration::from_secs(4);
+/// The same while it makes progress. Docker kills a container ten seconds after SIGTERM.
+pub(crate) const HANDOVER_WITH_PROGRESS_MAX: Duration = Duration::from_secs(8);
+/// Bytes of local writes that no other member has confirmed, on the slowest link and on the fastest.
+/// Further writers wait.
+pub(crate) const UNCONFIRMED_BYTES_MIN: usize = 1 << 20;
+pub(crate) const UNCONFIRMED_BYTES_MAX: usize = 64 << 20;
 /// Elements that one request can make a node encode into symbols. For more, the node answers with
 /// fewer symbols, and the peer asks for smaller ranges.
 pub const CODED_ELEMENTS_MAX: usize = 65_536;

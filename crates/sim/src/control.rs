@@ -63,6 +63,20 @@ impl World {
         self.write(host, key, Some(value))
     }
 
+    /// Sets a key as the library does: while the node is overloaded, time passes.
+    pub fn set_patiently(&mut self, host: usize, key: &str, value: &[u8]) -> CommandId {
+        let until = self.now() + Duration::from_secs(60);
+        loop {
+            let command = self.set(host, key, value);
+            let Some(&Err(CommandError::Overloaded { retry_after, .. })) = self.reply_to(command)
+            else {
+                return command;
+            };
+            assert!(self.now() < until, "the write of {key:?} has waited for a minute");
+            self.run_for(retry_after);
+        }
+    }
+
     /// Sets a key that expires.
     pub fn set_for(
         &mut self,

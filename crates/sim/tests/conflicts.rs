@@ -95,7 +95,7 @@ fn conflicts_are_kept_within_bounds() {
     world.split_off([1]);
     let large = vec![7; CONFLICT_VALUE_BYTES_MAX + 100];
     for n in 0..CONFLICTS_MAX + 60 {
-        world.set(0, format!("k{n}"), &large);
+        world.set_patiently(0, &format!("k{n}"), &large);
     }
     world.run_for(Duration::from_millis(500));
     for n in 0..CONFLICTS_MAX + 60 {

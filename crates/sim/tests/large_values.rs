@@ -24,7 +24,7 @@ fn write(world: &mut World, number: u64) -> Topic {
     let topic = Topic::key("kv", key.as_bytes());
 
     world.track(topic.clone());
-    world.set(0, key, noise(number, 2017));
+    world.set_patiently(0, &key, &noise(number, 2017));
     topic
 }
 

@@ -10,6 +10,7 @@ mod batches;
 mod chitchat;
 mod choice_of_peers;
 mod churn;
+mod clean_stop;
 mod clock_skew;
 mod collecting;
 mod compression;

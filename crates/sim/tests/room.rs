@@ -82,7 +82,8 @@ fn a_service_and_a_tag_arrive_within_a_second_beside_a_flood_of_keys() {
         let mut world = distant(3, &config);
         (0..2).for_each(|_| write_for_a_second(&mut world, 60, bytes));
         let behind = world.view(0).entry_counts().0 - world.view(2).entry_counts().0;
-        assert!(behind > 1000, "{case}: only {behind} keys wait");
+        let writers_wait = world.view(0).writers_waited().is_some();
+        assert!(behind > 1000 || writers_wait, "{case}: only {behind} keys wait");
 
         for version in 0..2 {
             let service = noise(version, bytes);

@@ -89,7 +89,7 @@ fn a_burst_of_large_values_leaves_room_for_probes() {
         let mut world = cluster(seed, 4);
         slow_down(&mut world, RATE);
         for key in 0..20 {
-            world.set(0, key.to_string(), noise(key, 100_000));
+            world.set_patiently(0, &key.to_string(), &noise(key, 100_000));
         }
 
         let has_all =

@@ -8,10 +8,12 @@ mod pool;
 mod ports;
 #[cfg(feature = "consensus")]
 mod quorums;
+mod refusal;
 mod reloading;
 mod renewal;
 mod signatures;
 mod starting;
+mod stopping;
 mod systemd;
 mod upkeep;
 
@@ -20,15 +22,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tidings::{Node, StartError};
+use tidings::Node;
 use tidings_http::{App, Setup};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded};
 use tidings_server::enrolment::Enrolled;
-use tidings_server::failure::{Failure, bind_reason};
+use tidings_server::failure::Failure;
 use tidings_server::handlers::Handlers;
 use tidings_server::joining::Joining;
 use tidings_server::log::{self, Log};
+use tidings_server::tags::Tags;
 use tidings_server::tls::Tls;
 use tidings_server::{checks, memory, os};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -36,11 +39,10 @@ use tokio::sync::mpsc;
 
 use self::ports::Ports;
 use self::reloading::{Parts, Reloader};
+use self::stopping::{Departure, hand_over};
 use self::systemd::Supervisor;
 use self::upkeep::Upkeep;
 
-/// How long a leaving agent waits for its peers to hear of it.
-const LEAVE_WAIT: Duration = Duration::from_secs(5);
 /// How long the answer to a leave over HTTP may take to reach its caller.
 const LAST_ANSWER_WAIT: Duration = Duration::from_millis(50);
 const HTTP_PORT: u16 = 8500;
@@ -59,6 +61,7 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     let loaded = config::load(flags)?;
     let shared_heap = os::share_heap_if_limited();
     let log = log::start(loaded.settings.log_level, loaded.settings.log_format);
+    loaded.create_default_data_dir()?;
     shared_heap.unwrap_or_else(|why| tracing::warn!("{why}"));
     os::set_mmap_threshold();
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -125,7 +128,7 @@ impl Signals {
     }
 }
 
-async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Result<(), Failure> {
+async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(), Failure> {
     let mut signals = Signals::install()
         .map_err(|error| Failure::Failed(format!("cannot listen for signals: {error}")))?;
     let supervisor = Supervisor::new();
@@ -142,7 +145,7 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
 
     let ports = Ports::open(&loaded, &setup.tls)?;
     let (node, joining) = tokio::select! {
-        started = start(&mut loaded) => started?,
+        started = start(&loaded, &setup.tags) => started?,
         () = signals.end() => return Ok(()),
     };
     let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
@@ -177,7 +180,11 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     }
     let reloader = Reloader { flags: flags.clone(), loaded, parts, log: log.clone() };
     let upkeep = Upkeep::start(reloader, Arc::clone(&app), reloads);
-    serve(&upkeep, &app, &mut signals).await.inspect_err(|_| app.audit.flush())?;
+    let departure = serve(&upkeep, &app, &mut signals).await.inspect_err(|_| app.audit.flush())?;
+    let handed_over = match departure {
+        Some(departure) => hand_over(&node, departure, &mut signals).await,
+        None => Ok(()),
+    };
 
     let handlers = upkeep.stop().await.map(|parts| parts.handlers);
     app.registrar.close().await;
@@ -185,11 +192,15 @@ async fn run_until_stopped(flags: &Agent, mut loaded: Loaded, log: &Log) -> Resu
     drop(handlers);
     app.audit.flush();
     tracing::info!("agent ended");
-    Ok(())
+    handed_over
 }
 
-/// Answers signals until the agent has to stop.
-async fn serve(upkeep: &Upkeep, app: &App, signals: &mut Signals) -> Result<(), Failure> {
+/// Answers signals until the agent has to stop. `None` if its node has stopped already.
+async fn serve(
+    upkeep: &Upkeep,
+    app: &App,
+    signals: &mut Signals,
+) -> Result<Option<Departure>, Failure> {
     loop {
         tokio::select! {
             action = signals.next() => match action {
@@ -197,22 +208,21 @@ async fn serve(upkeep: &Upkeep, app: &App, signals: &mut Signals) -> Result<(), 
                 SignalAction::Terminate if !upkeep.leaves_on_terminate() => {
                     tracing::info!("stopping without leaving the cluster");
                     systemd::stopping();
-                    return Ok(());
+                    return Ok(Some(Departure::StayMember));
                 }
                 SignalAction::Terminate | SignalAction::Interrupt => {
                     tracing::info!("leaving");
                     systemd::stopping();
-                    leave(&app.node, signals).await;
-                    return Ok(());
+                    return Ok(Some(Departure::Leave));
                 }
             },
             () = app.leaving.notified() => {
                 tokio::time::sleep(LAST_ANSWER_WAIT).await;
-                return Ok(());
+                return Ok(Some(Departure::Leave));
             }
             reason = app.node.stopped() => match reason {
                 Some(reason) => return Err(Failure::Failed(format!("the node ended: {reason}"))),
-                None => return Ok(()),
+                None => return Ok(None),
             },
         }
     }
@@ -261,31 +271,19 @@ fn note_start(app: &App, flags: &Agent, loaded: &Loaded) {
     app.restart.check_with(move || starting::check(&flags, &node, data_dir.as_deref()));
 }
 
-async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
-    let wan = loaded.settings.sites.bind;
+async fn start(loaded: &Loaded, tags: &Tags) -> Result<(Node, Joining), Failure> {
+    let mut of_node = loaded.clone();
+    of_node.settings.tags = tags.current().await;
     if starting::has_gateway_expired(&loaded.settings) {
-        loaded.settings.sites.bind = None;
+        of_node.settings.sites.bind = None;
     }
-    let builder = loaded.configure(Node::builder(loaded.settings.name.clone()));
-    loaded.settings.sites.bind = wan;
+    let builder = of_node.configure(Node::builder(loaded.settings.name.clone()));
 
     let (mut joining, builder) = Joining::prepare(&loaded.settings, builder).await;
-    let node = builder.start().await.map_err(|error: StartError| {
-        let text = match &error {
-            StartError::Bind { addr, source } if loaded.settings.sites.bind == Some(*addr) => {
-                format!("wan {addr}: {}", bind_reason(source, "Serf", "--wan"))
-            }
-            StartError::Bind { addr, source } => {
-                format!("gossip {addr}: {}", bind_reason(source, "Serf", "--bind"))
-            }
-            StartError::Encrypted { .. } => format!("{error}: pass --keyring FILE or --plaintext"),
-            StartError::VoterWithoutDataDir | StartError::StoreWithoutDataDir => {
-                format!("{error}: pass --data-dir DIR")
-            }
-            error => error.to_string(),
-        };
-        if error.misuse() { Failure::Misuse(text) } else { Failure::Failed(text) }
-    })?;
+    let node = match builder.start().await {
+        Ok(node) => node,
+        Err(error) => return Err(refusal::explain(&error, loaded, tags.remedy().await)),
+    };
     tokio::spawn(memory::keep_measuring(
         node.clone(),
         loaded.settings.voter.then(Default::default),
@@ -304,16 +302,4 @@ async fn start(loaded: &mut Loaded) -> Result<(Node, Joining), Failure> {
         tokio::spawn(quorums::keep_name(node.clone(), data_dir.clone()));
     }
     Ok((node, joining))
-}
-
-/// Tells the cluster; a second signal ends the wait.
-async fn leave(node: &Node, signals: &mut Signals) {
-    tokio::select! {
-        result = tokio::time::timeout(LEAVE_WAIT, node.leave_within(LEAVE_WAIT)) => match result {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!("cannot leave: {error}"),
-            Err(_) => tracing::warn!("leaving the cluster timed out: stopping anyway"),
-        },
-        () = signals.end() => tracing::warn!("stopping without waiting for the leave to finish"),
-    }
 }

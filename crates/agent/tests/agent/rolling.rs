@@ -13,6 +13,25 @@ use crate::voters::Voters;
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 #[test]
+fn only_a_stop_that_loses_keys_fails() {
+    let dir = TempDir::new().unwrap();
+    let durable = ["--data-dir", dir.path().to_str().unwrap()];
+    for (flags, code) in [(&[][..], 1), (&durable[..], 0)] {
+        let peer = Agent::start("peer", &[]);
+        let mut agent = Agent::start("a", &[flags, &["--join", &peer.gossip]].concat());
+        agent.wait_until_ready();
+
+        peer.signal("STOP");
+        assert_eq!(agent.put("/v1/kv/only", b"copy").status, 200);
+        assert_eq!(command(&agent, "can-stop").status.code(), Some(code));
+
+        agent.signal("TERM");
+        assert_eq!(agent.wait(), Some(code), "{}", agent.log());
+        eventually("it logs why", || agent.log().contains("cannot hand over").then_some(()));
+    }
+}
+
+#[test]
 #[ignore = "costly"]
 fn a_rolling_restart_fails_no_request_at_the_other_agents() {
     let hosts = Hosts { gossip: NAMES.map(|_| free_address()), dir: TempDir::new().unwrap() };

@@ -18,6 +18,8 @@ use crate::server::keys::{Listing, Scope};
 use crate::server::query::Query;
 use crate::server::{ApiError, App, Caller, body_within};
 
+/// How long a write waits for room in the backlog. It is below the timeout of `tidings kv`.
+pub(super) const WRITE_PATIENCE: Duration = Duration::from_secs(10);
 /// How long each part of a recursive delete waits for room in the backlog.
 const DELETE_PATIENCE: Duration = Duration::from_secs(600);
 
@@ -112,7 +114,7 @@ pub(super) async fn write(
 
     let room = app.values_under_way.acquire_many(value.len() as u32);
     let _room = room.await.expect("the semaphore is never closed");
-    let set = app.node.keyspace(keyspace).set(key, value).flags(flags);
+    let set = app.node.keyspace(keyspace).patient(WRITE_PATIENCE).set(key, value).flags(flags);
     Ok(match lifetime {
         None => set.await?,
         Some(lifetime) => set.ttl(lifetime).await?,
@@ -129,7 +131,7 @@ pub(super) async fn delete(
 ) -> Result<Vec<Token>, ApiError> {
     if !query.has("recurse") {
         check_write(app, key, query)?;
-        return Ok(vec![app.node.keyspace(keyspace).delete(key).await?]);
+        return Ok(vec![app.node.keyspace(keyspace).patient(WRITE_PATIENCE).delete(key).await?]);
     }
     check_write(app, b"-", query)?;
     // The core refuses writes until it is synced, but a node without the keys would attempt none.

@@ -94,7 +94,7 @@ pub(crate) async fn update(
     let wanted = ReceiptRequest::parse(&query)?;
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let asked = value::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
-    let space = app.node.keyspace(&keyspace);
+    let space = app.node.keyspace(&keyspace).patient(gossip::WRITE_PATIENCE);
     let holds = space.entry(&key).await?.and_then(|e| e.merged).map(|merged| merged.kind());
     let (kind, operation) = value::operation(&asked, holds)?;
     let token = space.update(key, kind, operation).await?;

@@ -23,7 +23,7 @@ pub(super) async fn can_stop(
     let name = query.text("name").unwrap_or_else(|| app.node.name().to_owned());
 
     // This comes first, so that the answers of the quorums are as recent as possible.
-    let Outlook { failure, warnings } = outlook(&app, &caller, &name).await;
+    let Outlook { failure, loss, warnings } = outlook(&app, &caller, &name).await;
     let mut found = match app.node.query(|view, _| why_not_ready(view)).await? {
         Some(why) => {
             vec![Obstacle::passing(format!("this agent cannot know, as it is not ready: {why}"))]
@@ -50,6 +50,10 @@ pub(super) async fn can_stop(
         reason: format!("it could not start again: {why}"),
         is_lasting: true,
     }));
+    found.extend(loss.map(|why| Obstacle {
+        reason: format!("it has no data directory, and {why}"),
+        is_lasting: app.node.members().len() == 1,
+    }));
 
     let (can_stop, lasting) = (found.is_empty(), found.iter().any(|it| it.is_lasting));
     let reasons = found.into_iter().map(|it| it.reason).collect();
@@ -59,7 +63,7 @@ pub(super) async fn can_stop(
 /// A program, an earlier release and a member that is down say nothing about their files.
 async fn outlook(app: &App, caller: &Caller, name: &str) -> Outlook {
     if name == app.node.name() {
-        return app.restart.outlook().await;
+        return app.restart.outlook(&app.node).await;
     }
     if !app.node.members().healthy().any(|member| member.name == name) {
         return Outlook::default();
@@ -68,7 +72,8 @@ async fn outlook(app: &App, caller: &Caller, name: &str) -> Outlook {
     let asked = inquire(&app.node, name, Inquiry::Restart, CHECK_WAIT * 4 / 3).await;
     let mut outlook: Outlook = asked.unwrap_or_default();
     if !caller.sees(Resource::Agent, name) {
-        outlook.failure.iter_mut().chain(&mut outlook.warnings).for_each(withhold);
+        let Outlook { failure, loss, warnings } = &mut outlook;
+        failure.iter_mut().chain(loss).chain(warnings).for_each(withhold);
     }
     outlook
 }

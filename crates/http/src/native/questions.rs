@@ -39,7 +39,7 @@ async fn describe(app: &App, inquiry: Inquiry) -> Result<Vec<u8>, ApiError> {
             encoded(&crate::server::can_stop::gateways::unreachable_here(&app.node))
         }
         Inquiry::Problems => encoded(&own_problems(app, &*app.polls.latest().await).await?),
-        Inquiry::Restart => encoded(&app.restart.outlook().await),
+        Inquiry::Restart => encoded(&app.restart.outlook(&app.node).await),
         Inquiry::Files => {
             // Any member may ask, and could test guesses of a password against the other hashes.
             let mut files = app.restart.files.borrow().clone();

@@ -15,7 +15,10 @@ pub(crate) async fn leave(app: Arc<App>, force: bool) -> Result<Left, ApiError> 
         let warnings = prepare(&app.node, force).await?;
         warnings.iter().for_each(|warning| tracing::warn!("leave: {warning}"));
         let result = app.node.leave().await;
-        if matches!(result, Ok(()) | Err(Error::Refused(CommandError::NotHandedOver { .. }))) {
+        if let Ok(())
+        | Err(Error::Refused(CommandError::NotHandedOver { .. }) | Error::KeysNotDelivered) =
+            result
+        {
             app.leaving.notify_one();
         }
         result?;

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tidings::threads;
+use tidings::{Error, Node, threads};
 use tidings_server::config::fingerprints::Fingerprints;
 use tidings_server::failure::Failure;
 use tidings_server::verdict::facts::Settings;
@@ -27,10 +27,14 @@ pub struct Restart {
 pub(crate) struct Outlook {
     /// Why the agent would not start.
     pub(crate) failure: Option<String>,
+    /// Why keys would be lost. Release 0.8 does not say.
+    pub(crate) loss: Option<String>,
     pub(crate) warnings: Vec<String>,
 }
 
 pub(crate) const CHECK_WAIT: Duration = Duration::from_secs(3);
+/// Under load, the latest writes always need a moment to reach a member.
+const COPY_WAIT: Duration = Duration::from_secs(1);
 
 impl Restart {
     /// `check` reads the files as a start would.
@@ -38,9 +42,10 @@ impl Restart {
         self.check.get_or_init(|| Arc::new(Mutex::new(Box::new(check))));
     }
 
-    pub(crate) async fn outlook(&self) -> Outlook {
+    pub(crate) async fn outlook(&self, node: &Node) -> Outlook {
         let mut warnings = Vec::new();
-        let failure = timeout(CHECK_WAIT, self.failure()).await.unwrap_or_else(|_| {
+        let (failure, kept) = tokio::join!(timeout(CHECK_WAIT, self.failure()), keeps_keys(node));
+        let failure = failure.unwrap_or_else(|_| {
             warnings
                 .push("it could not read its files in time, so they are not checked".to_owned());
             None
@@ -53,11 +58,21 @@ impl Restart {
         if !pending.is_empty() {
             warnings.push(format!("a restart changes {}", pending.join(", ")));
         }
-        Outlook { failure: failure.or(refused), warnings }
+        let loss = kept.err().map(|error| error.to_string());
+        Outlook { failure: failure.or(refused), loss, warnings }
     }
 
     async fn failure(&self) -> Option<String> {
         let check = Arc::clone(self.check.get()?).lock_owned().await;
         threads::run(move || check.as_ref()()).await.err().map(|failure| failure.to_string())
+    }
+}
+
+/// Succeeds if a disk or another member has the keys of this node.
+async fn keeps_keys(node: &Node) -> Result<(), Error> {
+    match node.query(|view, _| view.settings().durable || !view.synced()).await? {
+        // A node that has not joined has accepted no write.
+        true => Ok(()),
+        false => node.await_copies(COPY_WAIT).await,
     }
 }

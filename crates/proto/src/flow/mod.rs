@@ -7,6 +7,7 @@ pub mod forecast;
 mod healing;
 pub mod pace;
 pub mod transfer;
+pub(crate) mod unconfirmed;
 
 use std::time::Duration;
 

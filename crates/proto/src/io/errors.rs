@@ -145,7 +145,7 @@ pub enum CommandError {
     NotAdmitted(JoinFailure),
     /// Too many writes wait for the disk, or too many session reads wait for writes.
     Busy,
-    /// Updates arrive faster than gossip can send them: `waiting` of them are pending. Try again
+    /// Updates arrive faster than they reach other members: `waiting` of them are pending. Try again
     /// after `retry_after`.
     Overloaded {
         /// The number of updates in the backlog.
@@ -171,6 +171,11 @@ pub enum CommandError {
     /// This node has left, but no live member received all of its entries and events in time.
     NotHandedOver {
         /// The number of entries and events that may be lost.
+        entries: usize,
+    },
+    /// No other live member has confirmed all entries of this node in time.
+    OnlyCopy {
+        /// The number of entries that may exist nowhere else.
         entries: usize,
     },
     /// The deadline passed before enough members met the condition.
@@ -353,6 +358,7 @@ impl CommandError {
             CommandError::TimestampAhead { by } => put_ahead(f, *by),
             CommandError::Left => f.write_str("this node has left the cluster"),
             CommandError::NotHandedOver { entries } => put_not_handed_over(f, *entries),
+            CommandError::OnlyCopy { entries } => put_only_copy(f, *entries),
             CommandError::NotEnough(receipt) => receipt.fmt_short(f),
             CommandError::NoReceipt { value } => put_receipts(f, value),
             CommandError::Setting(error) => write!(f, "{error}"),
@@ -439,6 +445,10 @@ fn put_event_length(
         f.write_str(" while a live or failed member has a release before 0.6")?;
     }
     Ok(())
+}
+
+fn put_only_copy(f: &mut fmt::Formatter<'_>, entries: usize) -> fmt::Result {
+    write!(f, "no other live member has confirmed {entries} of its keys")
 }
 
 fn put_not_handed_over(f: &mut fmt::Formatter<'_>, entries: usize) -> fmt::Result {

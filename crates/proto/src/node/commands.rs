@@ -48,6 +48,7 @@ impl Node {
             Command::Await { what, need, durable, timeout } => {
                 return self.receipts().await_members(id, what, need, durable, timeout);
             }
+            Command::AwaitCopies { timeout } => return self.replica().await_copies(id, timeout),
             Command::Trace { keyspace, key, timeout } => {
                 return self.receipts().trace(id, &keyspace, &key, timeout);
             }

@@ -160,6 +160,7 @@ impl Node {
                 self.replica().on_response(request, Peer { id: peer, addr: asked.addr }, body)
             }
             RequestKind::Handover => self.lifecycle().on_handover_response(Some(body)),
+            RequestKind::Copies => self.replica().on_copies_response(body, peer),
             RequestKind::LastKeys { reader } => self.on_reader_response(reader, Some(body)),
             RequestKind::EventCheck => self.replica().on_event_vectors(body, peer),
             RequestKind::Farewell => {
@@ -259,6 +260,7 @@ impl Node {
             | RequestKind::RollCall
             | RequestKind::Roll
             | RequestKind::Push
+            | RequestKind::Copies
             | RequestKind::EventCheck
             | RequestKind::Occupant
             | RequestKind::Repair { .. } => {}

@@ -66,6 +66,8 @@ pub struct Own {
     pub certificate_left: Option<Duration>,
     pub requires_signatures: bool,
     pub signed_lag: Option<SignedLag>,
+    /// For how long its writers have had to wait for other members.
+    pub writers_waited: Option<Duration>,
     /// Why the instances that it mirrors from Consul are critical.
     pub mirror_alarm: Option<String>,
     pub room: Room,

@@ -20,6 +20,8 @@ const OBSTACLES: [&Row; 5] = [
 ];
 const RENEWAL_REMEDY: &str =
     "correct what `renewal_failing` reports; the agent then renews by itself";
+/// A burst of writes is no problem.
+const WAIT_TOLERATED: Duration = Duration::from_secs(5);
 /// A disk with less free space counts as full.
 const FREE_BYTES_MIN: u64 = 16 << 20;
 
@@ -163,6 +165,12 @@ pub(super) fn signed_lag(own: &Own) -> Option<Problem> {
         own.name
     );
     Some(rows::SIGNED_STATE_BEHIND.problem(&what).advising(&next))
+}
+
+pub(super) fn waiting_writes(own: &Own) -> Option<Problem> {
+    let seconds = own.writers_waited.filter(|waited| *waited >= WAIT_TOLERATED)?.as_secs();
+    let what = format!("for {seconds} s, writes at {} have waited for other members", own.name);
+    Some(rows::WRITES_WAITING.problem(&what))
 }
 
 pub(super) fn services(facts: &Facts) -> [Option<Problem>; 2] {

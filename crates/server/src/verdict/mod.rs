@@ -59,6 +59,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         found.extend(losses);
         found.push(zones::problem_of(&facts.zones));
         found.push(gossip::signed_lag(own));
+        found.push(gossip::waiting_writes(own));
         found.extend(gossip::services(facts));
         found.extend(queries::problems(&facts.queries));
         #[cfg(feature = "sites")]

@@ -41,7 +41,7 @@ pub(super) struct DuplicateProcess {
 }
 
 /// A stopped agent ends after this time at the latest.
-const LEAVING: Duration = Duration::from_secs(5);
+const LEAVING: Duration = Duration::from_millis(9500);
 /// How often a node without a data directory is restarted at most. Each time it becomes a new
 /// member with the same name.
 const CRASH_LOOPS_MAX: usize = 60;

@@ -147,9 +147,12 @@ impl IntoFuture for Set {
     }
 }
 
+/// How long a write waits for room in the backlog, unless the program chooses another time.
+const PATIENCE: Duration = Duration::from_secs(60);
+
 impl Keyspace {
     pub(crate) fn new(node: Handle, name: String) -> Keyspace {
-        Keyspace { node, name, patience: Duration::ZERO }
+        Keyspace { node, name, patience: PATIENCE }
     }
 
     pub(crate) fn node(&self) -> &Handle {
@@ -205,7 +208,7 @@ impl Keyspace {
     /// | [`CommandError::OutcomeUnknown`] | Repair the disk. The write may still take effect. |
     ///
     /// A network partition is no error. To learn that others have the write, use [`Token::receipt`].
-    /// While the disk hangs, a write waits.
+    /// A write waits while the disk hangs, and while live members are far behind this node.
     pub async fn write(&self, writes: Vec<(Vec<u8>, Option<Vec<u8>>)>) -> Result<Token, Error> {
         // The core takes this command for the records of logs, rings, access control and sites.
         if matches!(&*self.name, LOGS | RINGS | ACL | SITE) {
@@ -232,8 +235,8 @@ impl Keyspace {
         self.written(Command::Update { keyspace, key, kind, operation }).await
     }
 
-    /// Makes writes wait up to this time while the node's backlog is full, instead of failing at
-    /// once with [`CommandError::Overloaded`]. Use it for programs that write in a loop.
+    /// Sets how long a write waits while too many earlier ones have reached no other member. It then
+    /// fails with [`CommandError::Overloaded`], and has written nothing. The default is a minute.
     pub fn patient(mut self, most: Duration) -> Keyspace {
         self.patience = most;
         self

@@ -50,14 +50,22 @@ impl Node {
     /// # Errors
     ///
     /// Fails with [`Error::KeysNotDelivered`] if no member confirms the node's own keys, and with
-    /// [`CommandError::NotHandedOver`] if none receives all its entries and events. The node has
+    /// [`CommandError::NotHandedOver`] if none receives all its entries and events. Without a data
+    /// directory, that includes a node with keys whose peers all leave at the same time. The node has
     /// left all the same. Fails with [`Error::Stopped`] if the node has ended.
     pub async fn leave(&self) -> Result<(), Error> {
         self.handle.hosted(self.depart()).await
     }
 
-    /// As [`Node::leave`], for a caller that gives up after `limit`. Slow steps go on beside the later
-    /// ones, so that the announcement and the handover have all of their time.
+    /// Waits until another live member has all keys that this node has now. Fails with
+    /// [`CommandError::OnlyCopy`] after `timeout`, or at once if there are keys but no such member.
+    #[doc(hidden)]
+    pub async fn await_copies(&self, timeout: Duration) -> Result<(), Error> {
+        self.handle.command(Command::AwaitCopies { timeout }).await.map(drop)
+    }
+
+    /// As [`Node::leave`], but only a handover that makes progress goes on after `limit`. Slow steps
+    /// go on beside the later ones, so that the announcement and the handover have all of their time.
     #[doc(hidden)]
     pub async fn leave_within(&self, limit: Duration) -> Result<(), Error> {
         self.handle.hosted(self.depart_within(limit)).await

@@ -57,6 +57,8 @@ pub(crate) enum RequestKind {
     },
     /// This node is leaving: it sends its version vectors, so that the peer fetches what it lacks.
     Handover,
+    /// Asks which writes the peer has, because they may have no second copy.
+    Copies,
     /// This node is leaving: it sends its own record.
     Farewell,
     /// This node is about to leave: it asks which version of its keys the reader holds.
@@ -127,6 +129,7 @@ impl RequestKind {
             | RequestKind::Roll
             | RequestKind::Conflicts
             | RequestKind::Handover
+            | RequestKind::Copies
             | RequestKind::LastKeys { .. }
             | RequestKind::EventCheck
             | RequestKind::Signed { .. }

@@ -306,9 +306,6 @@ impl Gossip {
     pub(crate) fn keep_house(&mut self, now: Time) {
         self.relay.forwarded.expire(now);
         self.links.forget_idle(now);
-        if !self.is_budget_short() {
-            self.relay.left_to_syncs = 0;
-        }
     }
 
     /// The updates that wait to be sent.

@@ -45,8 +45,6 @@ pub(super) struct Relay {
     roots: Vec<Slot>,
     /// The end of the last wait of the ordinary lane for the byte budget. Zero once the lane is empty.
     paced_until: Time,
-    /// The keys that have left that lane for syncs while that budget has been short.
-    pub left_to_syncs: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,10 +98,9 @@ impl Relay {
         self.own_details.len()
     }
 
-    /// Those that wait in the same lane as this topic, or for syncs.
+    /// Those that wait in the same lane as this topic.
     pub(super) fn unsent_with(&self, topic: Topic) -> usize {
-        let left_to_syncs = if topic == Topic::State { self.left_to_syncs } else { 0 };
-        self.own[Urgency::of(topic) as usize].updates.len() + left_to_syncs
+        self.own[Urgency::of(topic) as usize].updates.len()
     }
 
     pub(super) fn drop_unsent(&mut self, topic: Topic) {
@@ -121,13 +118,10 @@ impl Gossip {
         self.relay.paced_until != Time::ZERO && self.relay.unsent() > 0
     }
 
-    /// Drops the keys that the byte budget holds back. They still count as never sent, because writes
-    /// would otherwise be accepted faster than syncs can spread them, without end.
+    /// Drops the keys that the byte budget holds back.
     pub(crate) fn leave_held_keys_to_syncs(&mut self) {
         if self.holds_own_updates() {
-            let before = self.relay.unsent();
             self.relay.drop_unsent(Topic::State);
-            self.relay.left_to_syncs += before - self.relay.unsent();
         }
     }
 

@@ -7,7 +7,7 @@ use crate::anti_entropy::digest::{Pairs, Vectors};
 use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, CommandId, Event, Reply};
-use crate::limits::HANDOVER_MAX;
+use crate::limits::{HANDOVER_MAX, HANDOVER_WITH_PROGRESS_MAX};
 use crate::membership::record::Standing;
 use crate::membership::table::Slot;
 use crate::node::env::INTERNAL;
@@ -32,6 +32,8 @@ pub(crate) struct Leaving {
     /// The earliest end: by then all members know that this node is leaving, and have its vote.
     announced_at: Time,
     deadline: Time,
+    /// Whether other members were live or had failed when the leave began.
+    had_peers: bool,
     /// When to ask the successor what it still lacks. `NEVER` while a request is pending.
     ask_at: Time,
     /// The member that takes over our data.
@@ -59,6 +61,14 @@ impl Leaving {
         self.progress = None;
     }
 
+    /// The handover goes on while the successor lacks less and less.
+    fn on_answer(&mut self, lacking: usize, now: Time) {
+        if self.lacking.replace(lacking).is_some_and(|before| lacking < before) {
+            let latest = self.began + HANDOVER_WITH_PROGRESS_MAX;
+            self.deadline = self.deadline.max(latest.min(now + HANDOVER_MAX));
+        }
+    }
+
     fn dismiss_successor(&mut self) {
         self.dismissed = self.successor.take();
     }
@@ -83,11 +93,14 @@ impl LifecycleCx<'_> {
         self.swim().announce(Standing::Leaving);
         self.env.phase = Phase::Leaving;
         self.replica().cancel_emits();
+        self.replica().cancel_awaited_copies();
+        let table = self.swim.table();
         self.lifecycle.leaving = Some(Leaving {
             command,
             began: now,
             announced_at: now + self.swim.spread_time(&self.env.config),
             deadline: now + HANDOVER_MAX.max(self.swim.spread_time(&self.env.config)),
+            had_peers: !table.live().is_empty() || !table.lost().is_empty(),
             ask_at: now,
             successor: None,
             dismissed: None,
@@ -171,7 +184,7 @@ impl LifecycleCx<'_> {
                 let events = self.events_to_hand_over(leaving, &theirs.events);
                 let total = held.filter(lacking).count() + waiting + events;
 
-                leaving.lacking = Some(total);
+                leaving.on_answer(total, self.env.now.mono);
                 if events > 0 {
                     leaving.judge_progress(total, self.env.now.mono);
                 }
@@ -200,11 +213,13 @@ impl LifecycleCx<'_> {
         self.receipts.abandon(self.env);
         let unacknowledged = self.replica.unpublished().count();
         let lacking = match leaving.lacking {
-            Some(lacking) => lacking.saturating_sub(unacknowledged),
-            None => self.all_to_hand_over(leaving),
+            Some(lacking) if successors => lacking.saturating_sub(unacknowledged),
+            None if successors => self.all_to_hand_over(leaving),
+            // The cluster ends here. A disk keeps the keys, and a sole member had nobody to ask.
+            _ if self.env.config.durable || !leaving.had_peers => 0,
+            lacking => lacking.unwrap_or(usize::MAX).min(self.replica.user_keys()),
         };
         let result = match lacking {
-            _ if !successors => Ok(Reply::Done),
             0 => Ok(Reply::Done),
             entries => Err(CommandError::NotHandedOver { entries }),
         };

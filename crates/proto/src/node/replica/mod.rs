@@ -8,6 +8,7 @@
 //! | `durability`, `scrub` | writes to disk; finds corrupted values in memory |
 //! | `restoring` | copies entries from a backup; deletes the copies of keys that were deleted since |
 //! | `skipped` | gets the records again that were unreadable at the start |
+//! | `copies` | learns whether another member has this node's entries, and lets writers wait for that |
 //! | `pulling`, `interest` | keyspaces that are pulled; hot keys |
 //! | `sync`, `answering` | carries out the steps of anti-entropy; answers the syncs of peers |
 //! | `requests`, `pages`, `readings` | sends the requests of a sync; applies what they bring; gathers the facts that decide it |
@@ -24,6 +25,7 @@ pub(crate) mod answering;
 pub(crate) mod applying;
 mod collecting;
 mod conflicts;
+mod copies;
 mod departed;
 mod durability;
 mod emitting;
@@ -75,6 +77,7 @@ use crate::node::gossip::{Gossip, GossipCx};
 use crate::node::majority::Majorities;
 use crate::node::replica::collecting::GarbageCollection;
 use crate::node::replica::conflicts::Conflicts;
+use crate::node::replica::copies::Copies;
 use crate::node::replica::emitting::Emitter;
 use crate::node::replica::flags::Flags;
 use crate::node::replica::interest::Interests;
@@ -101,6 +104,7 @@ pub(crate) struct Replica {
     store: Store,
     live: LiveSet,
     writes: Writes,
+    copies: Copies,
     gc: GarbageCollection,
     flags: Flags,
     conflicts: Conflicts,
@@ -147,6 +151,7 @@ impl Replica {
             clock,
             live: LiveSet::new(HashKey::for_cluster(&config.cluster)),
             writes: Writes::new(disk.reserved.unwrap_or_default(), &store, writer),
+            copies: Copies::default(),
             gc: GarbageCollection::new(disk.epochs.clone(), seed),
             flags: Flags::new(),
             conflicts: Conflicts::default(),
@@ -196,6 +201,7 @@ impl Replica {
             .min(self.skipped.as_ref().map_or(Time::NEVER, |skipped| skipped.next_try))
             .min(self.pulling.next_deadline())
             .min(self.emitter.next_deadline())
+            .min(self.copies.next_deadline())
             .min(self.writes.retry_at)
     }
 
@@ -348,6 +354,7 @@ impl ReplicaCx<'_> {
             self.run_ttl_checks();
             self.fetch_skipped_records();
             self.run_emitter();
+            self.run_copies();
         }
         self.run_policies();
         self.run_readers();

@@ -283,9 +283,12 @@ impl ReplicaCx<'_> {
     }
 
     pub(crate) fn count_refusal(&mut self, error: &CommandError) {
+        // The library tries such a write again, so its writer only waits.
+        if matches!(error, CommandError::Overloaded { .. }) {
+            return self.on_overloaded();
+        }
+
         self.env.stats.writes_refused += 1;
-        let overloaded = matches!(error, CommandError::Overloaded { .. });
-        self.env.stats.overloaded += u64::from(overloaded);
         if let CommandError::Full { what, max } = *error
             && self.replica.store.is_short_of(what)
         {
@@ -300,6 +303,7 @@ impl ReplicaCx<'_> {
         entries: Vec<Entry>,
         change: Option<Delta>,
     ) {
+        self.count_unconfirmed(&entries, change.as_ref());
         if !self.env.config.durable {
             return self.publish(command, entries, change);
         }
@@ -399,7 +403,7 @@ impl ReplicaCx<'_> {
         if self.exceeds_keyspaces(keyspace, with_value) {
             return Err(CommandError::Full { what: "keyspaces", max: keyspaces });
         }
-        Ok(())
+        self.check_unconfirmed(keyspace, writes)
     }
 
     /// Whether the writes would exceed the limit on entries, including those that are not on disk
