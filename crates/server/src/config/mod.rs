@@ -680,7 +680,9 @@ mod tests {
         for setting in settings() {
             let mut settings = loaded.settings.clone();
             let text = setting.show(&settings);
-            if text.is_empty() && setting.expected.starts_with("the path of") {
+            let may_be_unset =
+                setting.expected.starts_with("the path of") || setting.key == "acl_default_policy";
+            if text.is_empty() && may_be_unset {
                 continue;
             }
             assert!(setting.read(&mut settings, &text).is_some(), "{} {text:?}", setting.key);
