@@ -14,8 +14,13 @@ from secure_hosts import ADMINISTRATORS, Member
 from tests.harness import usage, wait_long
 
 MODES: dict[str, dict[str, object]] = {
-    "signed": {},
-    "unsigned": {"signatures": "off", "certificate": None, "authorities": None},
+    "signed": {"acl_recheck": None},  # rechecks would need signatures
+    "unsigned": {
+        "acl_recheck": None,
+        "signatures": "off",
+        "certificate": None,
+        "authorities": None,
+    },
 }
 PAUSE = 0.25
 

@@ -67,7 +67,8 @@ exec cp $keep "${@:1:$#-1}" "../${to%%:*}${to#*:}"
 
 def make_hosts(addresses: dict[str, str], program: Path, variables: str = "") -> dict[str, Host]:
     unit = (CHECKOUT / "packaging/tidings.service").read_text()
-    unit = unit.replace("\nEnvironment=", f"\nEnvironment={variables} ")
+    environment = " ".join([variables, *re.findall(r"(?m)^Environment=(.*)$", unit)])
+    unit += f"\nEnvironment={environment}\n"  # the last line of each name counts here
     lines = re.findall(r"(?m)^(\w+)=(.*)$", unit.replace("/usr/bin/tidings", str(program)))
     peers.add_script("systemctl", SYSTEMCTL.format(logs=LOGS, **dict(lines)))
     peers.add_script("ssh", SSH)
