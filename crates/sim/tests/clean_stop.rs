@@ -6,6 +6,7 @@ use tidings_proto::Config;
 use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::policy::{ACL, EXTERNALS};
 use tidings_proto::io::{Command, CommandError, Reply};
+use tidings_proto::limits::HANDOVER_MAX;
 use tidings_sim::network::Transport;
 use tidings_sim::setup::{gossiping, joined, noise};
 use tidings_sim::{World, WorldConfig};
@@ -226,7 +227,8 @@ fn if_all_leave_at_once_only_those_without_a_disk_report_a_loss() {
     }
 }
 
-/// The load lasts for longer than the burst of requests that a member serves.
+/// The load lasts for longer than the burst of requests that a member serves. The longest wait is
+/// the time to drain the window, which a handover would need too.
 #[test]
 #[ignore = "costly"]
 fn a_long_load_on_a_fast_network_never_stalls() {
@@ -243,5 +245,6 @@ fn a_long_load_on_a_fast_network_never_stalls() {
 
     let dropped: u64 = world.up().map(|host| world.node(host).stats().drop_limited).sum();
     println!("300 MB in {:?}, {dropped} requests dropped", world.now().since(began));
-    assert!(longest < SECOND, "a write has waited for {longest:?}");
+    assert_eq!(dropped, 0);
+    assert!(longest < HANDOVER_MAX / 2, "a write has waited for {longest:?}");
 }

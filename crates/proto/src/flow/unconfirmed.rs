@@ -84,15 +84,19 @@ impl Unconfirmed {
 
     /// Steps 2 and 3.
     pub(crate) fn has_room(&self, bytes: usize, now: Time) -> bool {
-        let old = self.confirmed.queue.iter().take_while(|batch| batch.is_old(now));
-        let recent = self.confirmed.bytes - old.map(|batch| batch.bytes).sum::<usize>();
-        let window = (UNCONFIRMED_BYTES_MIN + recent).min(UNCONFIRMED_BYTES_MAX);
+        let window = (UNCONFIRMED_BYTES_MIN + self.recent(now)).min(UNCONFIRMED_BYTES_MAX);
 
         // Otherwise a bulk load could keep a lease from being renewed.
         let reserve = if bytes <= GOSSIP_BYTES_MAX { SMALL_WRITES_RESERVE } else { 0 };
 
         // A group of values can be larger than the window.
         self.open.bytes + bytes <= window + reserve || !self.needs_confirmation()
+    }
+
+    /// The bytes that were written and confirmed within the last second.
+    pub(crate) fn recent(&self, now: Time) -> usize {
+        let old = self.confirmed.queue.iter().take_while(|batch| batch.is_old(now));
+        self.confirmed.bytes - old.map(|batch| batch.bytes).sum::<usize>()
     }
 
     pub(crate) fn on_refused(&mut self, now: Time) {

@@ -43,7 +43,9 @@ impl Node {
         }
         let member = self.swim.identify_sender(from, sealed_by, bytes, false);
         let payer = RateLimitKey::of(member, from, self.env.boot);
-        if !self.gossip().admits_request(payer, bytes) {
+        // Members need many requests for a bulk load, and a dropped one would stall its writers.
+        let is_invited = member.is_some() && self.replica.is_in_bulk_load(self.env.now.mono);
+        if !is_invited && !self.gossip().admits_request(payer, bytes) {
             self.env.stats.drop_limited += 1;
             self.env.alarm(Alarm::Flood { from });
             return;

@@ -12,6 +12,7 @@ use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::unconfirmed::Unconfirmed;
 use crate::io::{CommandError, CommandId, Reply};
+use crate::limits::UNCONFIRMED_BYTES_MIN;
 use crate::membership::record::Standing;
 use crate::membership::table::Slot;
 use crate::node::View;
@@ -59,6 +60,11 @@ impl Copies {
 }
 
 impl Replica {
+    /// Whether this node writes megabytes per second, and members keep up.
+    pub(crate) fn is_in_bulk_load(&self, now: Time) -> bool {
+        self.copies.unconfirmed.recent(now) > UNCONFIRMED_BYTES_MIN
+    }
+
     /// The number of keys that users have written, and that still exist.
     pub(crate) fn user_keys(&self) -> usize {
         let names = self.store.keyspaces().filter(|name| !name.starts_with('.'));
