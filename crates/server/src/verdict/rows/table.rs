@@ -170,6 +170,12 @@ rows! {
         cost: "it may offer failed instances, and accept deleted tokens",
         remedy: "check its TCP connections to the gossip ports of the others",
     }
+    WRITES_WAITING = "writes_waiting", Warning, Announced, Own, Nodes {
+        title: "keys are written at this agent faster than they reach other members",
+        cost: "writes of keys wait, and fail with 429 after ten seconds",
+        remedy: "write less there, raise `bytes_per_second` if it is set, or give that host a faster \
+            link. If `tidings status` shows other members as full or unreachable, repair that first",
+    }
     TLS_NOT_YET_VALID = "tls_not_yet_valid", Critical, Announced, Own, Nodes {
         title: "the TLS certificate of this agent is not valid yet",
         cost: "clients cannot connect with TLS, unless this host's clock is behind",
@@ -360,9 +366,9 @@ rows! {
     }
     AGENT_TOKEN_LOST = "agent_token_lost", Critical, Announced, Own, Nodes {
         title: "the agent's own token does not work",
-        cost: "watches cannot read strong keys",
-        remedy: "put the secret of a token from `tidings acl token create` into that line, and run \
-            `tidings reload`",
+        cost: "watches, or with the line `wan` other sites, cannot read strong keys",
+        remedy: "run `tidings setup finish`, or put the secret of a token from `tidings acl token \
+            create` into that line, and run `tidings reload`",
     }
 
     // Joining and membership.
@@ -402,7 +408,7 @@ rows! {
         title: "this agent has begun a cluster without most of its seeds",
         cost: "clients of this agent may see only a part of the data",
         remedy: "nothing, if the cluster is new. Otherwise keep writers away from it until it \
-            reaches the others, and set `seed_majority`",
+            reaches the others, and remove `seed_majority = false`",
     }
     NAME_CONFLICT = "name_conflict", Warning, SeenByAll, Own, Nodes {
         title: "two live nodes have the same name",
