@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use tidings::relay::{Answer, Call, Delegation, Kind, Order, Reply, Request};
 use tidings_store::Bytes;
+use tidings_store::limits::VALUE_BYTES_MAX;
 use tokio::sync::mpsc;
 
 use super::inbox::Message;
@@ -106,7 +107,9 @@ impl Served {
             Request::Publish { kind: kind @ (Kind::Channel | Kind::Shard), channel, payload } => {
                 let command = if is_shard(kind) { "spublish" } else { "publish" };
                 self.authorize(command, *kind, std::slice::from_ref(channel))?;
-                crate::pubsub::check_payload(payload)?;
+                if payload.len() > VALUE_BYTES_MAX {
+                    return Err(over_limit("the message is too long"));
+                }
             }
             Request::Count { kind, .. } => {
                 let command = if is_shard(kind) { "pubsub|shardnumsub" } else { "pubsub|numsub" };
