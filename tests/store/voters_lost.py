@@ -129,6 +129,22 @@ def same(site: Site) -> None:
     site.check()
 
 
+def late(site: Site) -> None:
+    """The restore does not overtake the survivors, which know that a policy was deleted."""
+    site.back_up()
+    for name in SURVIVORS:
+        site.hosts[name].run(KILL)
+    site.destroy("abc")
+    site.follow("same")
+    refusal = "have not joined: web-1, web-2"
+    eventually(lambda: site.me.fails(f". cluster/env; {RESTORE}", refusal), 1)
+
+    for name in SURVIVORS:
+        site.hosts[name].run("systemctl start tidings")
+    site.follow("restore")
+    site.check()
+
+
 def addresses(site: Site) -> None:
     site.back_up()
     site.destroy("abc")
@@ -157,7 +173,7 @@ def names(site: Site) -> None:
     site.check()
 
 
-CASES = {case.__name__: case for case in [stopped, same, addresses, names]}
+CASES = {case.__name__: case for case in [stopped, same, late, addresses, names]}
 
 
 def main() -> None:

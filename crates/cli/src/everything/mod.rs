@@ -2,6 +2,7 @@
 
 mod acl;
 mod folder;
+mod holders;
 #[cfg(feature = "consensus")]
 mod log;
 #[cfg(feature = "consensus")]
@@ -44,7 +45,8 @@ pub(crate) struct Restore {
     /// Only check the folder. This needs no agent.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before replacing keys in a cluster that is in use.
+    /// Do not ask before replacing keys in a cluster that is in use, or before going on without
+    /// hosts that may have later ACLs.
     #[arg(long, short)]
     yes: bool,
 }
@@ -109,6 +111,7 @@ struct Cluster {
     has_log: bool,
     has_ring: bool,
     gossip_keys: u64,
+    requires_signatures: bool,
 }
 
 impl Cluster {
@@ -123,6 +126,7 @@ impl Cluster {
             name: status.cluster,
             has_log: status.consensus.is_some_and(|it| it.log.is_some()),
             has_ring: status.store.is_some_and(|it| it.epoch.is_some()),
+            requires_signatures: status.signatures.is_some_and(|it| it.mode == "require"),
             gossip_keys: status.entries.live as u64,
         })
     }

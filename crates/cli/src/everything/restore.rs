@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidings_server::backup::manifest::{Manifest, SNAPSHOT_FILE};
 use tidings_server::failure::{Failure, print_error};
 
-use super::{Cluster, Plan, Restore, Step, check_build, folder, unfinished};
+use super::{Cluster, Plan, Restore, Step, check_build, folder, holders, unfinished};
 use crate::client::Client;
 use crate::progress::Progress;
 use crate::{agree, backup, block_on, origin, print_line, timestamp, warn};
@@ -33,12 +33,13 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
         let files = Vec::from_iter(manifest.files().map(|(name, _)| name)).join(", ");
         return print_line(&format!("The {backup} is complete: {files}."));
     }
-    let (cluster, start) = survey(agent, &manifest).map_err(untouched)?;
+    let (cluster, start, missing) = survey(agent, &manifest).map_err(untouched)?;
     origin::compare(&manifest, &cluster.name);
     let Plan { steps, effect } =
         plan(agent, &cluster, start, &manifest, flags, &backup).map_err(untouched)?;
     let is_new = manifest.consensus.is_some() && !cluster.has_log;
-    if is_new {
+    let effect = effect.or(holders::effect_without(&missing));
+    if is_new && manifest.members.is_empty() {
         warn(
             "no member knows a Raft log, so this counts as a new cluster. If a host of the old \
              one has survived, `tidings members` should list it as alive first. Otherwise it can \
@@ -47,9 +48,10 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
     }
 
     match effect {
+        Some(effect) if flags.yes && !missing.is_empty() => warn(&effect),
         _ if flags.yes => {}
         Some(effect) => ask(&effect)?,
-        None if is_new => pause(),
+        None if is_new && manifest.members.is_empty() => pause(),
         None => {}
     }
 
@@ -64,14 +66,17 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
 
 /// New voters that have just met surviving members may not know the old log and ring yet. They
 /// would pass for a new cluster, and the restore would write over the surviving gossip keys.
-fn survey(agent: &Client, manifest: &Manifest) -> Result<(Cluster, Start), Failure> {
+///
+/// Also returns the saved members that an empty cluster still lacks.
+fn survey(agent: &Client, manifest: &Manifest) -> Result<(Cluster, Start, Vec<String>), Failure> {
     let has_log_or_ring = |cluster: &Cluster| cluster.has_log || cluster.has_ring;
     let cluster = Cluster::of(agent)?;
     // Keys that arrive after this moment are those of surviving members, and must stay.
     let was_in_use = has_log_or_ring(&cluster) || backup::has_data(agent)?;
+    let missing = if was_in_use { Vec::new() } else { holders::wait(agent, manifest)? };
     let with_start = |cluster: Cluster| match was_in_use || has_log_or_ring(&cluster) {
-        true => (cluster, Start::InUse),
-        false => (cluster, Start::Empty),
+        true => (cluster, Start::InUse, Vec::new()),
+        false => (cluster, Start::Empty, missing),
     };
 
     let lacks_log = manifest.consensus.is_some() && !cluster.has_log;

@@ -49,6 +49,7 @@ fn save_files(
     let path = folder.join(SNAPSHOT_FILE);
     let extent = backup::save_all(agent, &path, cluster.gossip_keys)?;
     let snapshot = folder::checksum(&path)?;
+    let members = super::holders::save(agent, cluster)?;
     let cluster = cluster.name.clone();
-    Ok((Manifest { cluster, taken_ms, consensus, store, snapshot, acl }, extent))
+    Ok((Manifest { cluster, taken_ms, consensus, store, snapshot, acl, members }, extent))
 }

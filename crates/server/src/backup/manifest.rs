@@ -23,6 +23,10 @@ pub struct Manifest {
     pub snapshot: Checksum,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acl: Option<Checksum>,
+    /// The names of the live members, if they require signatures. Any of them may survive the others
+    /// with later signed state, which a restore would overwrite.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
