@@ -128,9 +128,11 @@ impl SwimCx<'_> {
     /// lost before a partition healed, so more pings decide whether something blocks them.
     fn on_stream_ack(&mut self, seq: u16, sender: NodeId) -> Option<Probe> {
         self.env.stats.stream_probes_acked += 1;
-        if let Purpose::Diagnosis { by_stream, .. } = &mut self.swim.probes.get_mut(seq)?.purpose {
+        let probe = self.swim.probes.get_mut(seq)?;
+        if let Purpose::Diagnosis { by_stream, .. } = &mut probe.purpose {
             *by_stream = true;
-            return None;
+            // If the member drops our datagrams for an outdated record, only this shows the difference.
+            return Some(probe.clone());
         }
 
         let probe = self.swim.probes.end(seq)?;
