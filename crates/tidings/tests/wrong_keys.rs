@@ -33,7 +33,7 @@ impl Fleet {
         let folder = tempfile::tempdir().unwrap();
         let fleet = Fleet { network: Network::seeded(seed), folder, names };
         for key in [Key::Right, Key::Wrong] {
-            add_key(fleet.keyring(key), "tidings").unwrap();
+            add_key(&fleet.keyring(key), "tidings").unwrap();
         }
 
         let nodes = fleet.start(0..members, Key::Right).await;

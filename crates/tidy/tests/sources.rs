@@ -29,7 +29,7 @@ const LAYERS: &[(&str, &str)] = &[
         "crates/server/src",
         "connections failure journal kept_name last_run os refused text traffic < log memory \
          < api children config < outbound < tls < audit backup launcher reload_socket verdict < checks \
-         < acl enrolment < handlers joining prepared",
+         < acl enrolment < handlers joining prepared tags",
     ),
     ("crates/http/src", "server < kv ui < consul native"),
     (

@@ -80,6 +80,8 @@ mod sim_paper;
 mod sim_reconcile;
 mod sim_run;
 mod site_commands;
+#[cfg(feature = "encryption")]
+mod starting;
 mod store;
 mod strong;
 mod support;

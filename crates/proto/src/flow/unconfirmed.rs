@@ -16,19 +16,19 @@ use crate::limits::{GOSSIP_BYTES_MAX, UNCONFIRMED_BYTES_MAX, UNCONFIRMED_BYTES_M
 pub(crate) struct Unconfirmed {
     open: Batches,
     confirmed: Batches,
-    wait: Option<Wait>,
+    wait: Option<WriterWait>,
 }
 
 /// The oldest first, and their sum.
 #[derive(Debug, Default)]
 struct Batches {
-    queue: VecDeque<Batch>,
+    queue: VecDeque<WriteBatch>,
     bytes: usize,
 }
 
 /// Consecutive writes.
 #[derive(Clone, Copy, Debug)]
-struct Batch {
+struct WriteBatch {
     began: Time,
     last_seq: u64,
     writes: usize,
@@ -37,7 +37,7 @@ struct Batch {
 
 /// A time in which writers wait again and again.
 #[derive(Clone, Copy, Debug)]
-struct Wait {
+struct WriterWait {
     since: Time,
     /// `NEVER` until a member confirms something.
     ends: Time,
@@ -57,7 +57,12 @@ impl Unconfirmed {
                 (last.last_seq, last.writes) = (seq, last.writes + 1);
                 last.bytes += bytes;
             }
-            _ => self.open.queue.push_back(Batch { began: now, last_seq: seq, writes: 1, bytes }),
+            _ => self.open.queue.push_back(WriteBatch {
+                began: now,
+                last_seq: seq,
+                writes: 1,
+                bytes,
+            }),
         }
     }
 
@@ -101,7 +106,7 @@ impl Unconfirmed {
 
     pub(crate) fn on_refused(&mut self, now: Time) {
         let since = self.wait.filter(|wait| now < wait.ends).map_or(now, |wait| wait.since);
-        self.wait = Some(Wait { since, ends: Time::NEVER });
+        self.wait = Some(WriterWait { since, ends: Time::NEVER });
         self.forget_old(now);
     }
 
@@ -120,7 +125,7 @@ impl Unconfirmed {
 }
 
 impl Batches {
-    fn pop_if(&mut self, is_due: impl Fn(&Batch) -> bool) -> Option<Batch> {
+    fn pop_if(&mut self, is_due: impl Fn(&WriteBatch) -> bool) -> Option<WriteBatch> {
         let batch = self.queue.front().copied().filter(is_due)?;
         self.queue.pop_front();
         self.bytes -= batch.bytes;
@@ -128,7 +133,7 @@ impl Batches {
     }
 }
 
-impl Batch {
+impl WriteBatch {
     fn is_old(&self, now: Time) -> bool {
         now.since(self.began) > RECENT
     }

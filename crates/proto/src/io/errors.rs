@@ -350,10 +350,9 @@ impl CommandError {
             CommandError::NoSeed { addr, reason } => put_no_seed(f, (*addr, *reason)),
             CommandError::NotAdmitted(reason) => put_not_admitted(f, *reason),
             CommandError::Busy => f.write_str("too many requests are waiting at this node"),
-            CommandError::Overloaded { waiting, retry_after } => write!(
-                f,
-                "overloaded: {waiting} updates wait to be sent, try again after {retry_after:?}"
-            ),
+            CommandError::Overloaded { waiting, retry_after } => {
+                put_overloaded(f, *waiting, *retry_after)
+            }
             CommandError::Full { what, max } => put_full(f, what, *max),
             CommandError::TimestampAhead { by } => put_ahead(f, *by),
             CommandError::Left => f.write_str("this node has left the cluster"),
@@ -415,6 +414,10 @@ pub(super) fn put_attempt(
         Some(addr) => write!(f, "{before}{addr}: {reason}"),
         None => write!(f, "{before}{reason}"),
     }
+}
+
+fn put_overloaded(f: &mut fmt::Formatter<'_>, waiting: usize, pause: Duration) -> fmt::Result {
+    write!(f, "overloaded: {waiting} updates wait to be sent, try again after {pause:?}")
 }
 
 fn put_no_seed(f: &mut fmt::Formatter<'_>, seed: Attempt) -> fmt::Result {

@@ -28,9 +28,7 @@ impl Node {
             Command::Contribute { name, own } => {
                 return self.aggregates().contribute(id, name, own);
             }
-            Command::Flag { name, change } => {
-                return self.replica().change_flag(id, name, change);
-            }
+            Command::Flag { name, change } => return self.replica().change_flag(id, name, change),
             Command::Write { keyspace, writes }
                 if matches!(&*keyspace, LOGS | RINGS | ACL | SITE) =>
             {

@@ -656,6 +656,18 @@ impl<'a> View<'a> {
         self.node.lifecycle.awaited_seeds().map(ToString::to_string)
     }
 
+    /// The number of keys that would be lost with the last member.
+    #[doc(hidden)]
+    pub fn user_keys(&self) -> usize {
+        self.node.replica.user_keys()
+    }
+
+    /// For how long writers have had to wait because no other member has their earlier writes.
+    #[doc(hidden)]
+    pub fn writers_waited(&self) -> Option<Duration> {
+        self.node.replica.writers_waited(&self.node.swim, self.node.env.now.mono)
+    }
+
     /// Whether the start has skipped unreadable records, which other members have yet to supply.
     #[doc(hidden)]
     pub fn awaits_skipped_records(&self) -> bool {

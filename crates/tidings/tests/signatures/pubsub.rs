@@ -32,7 +32,9 @@ impl Agent {
             noted.lock().unwrap().push(str::from_utf8(channel).unwrap().parse().unwrap());
             Answer::Counts(vec![1])
         });
-        let relay = node.open_relay(Setup { runtime, needs_role, answer }).await.unwrap();
+        let (delegations, _) = tokio::sync::mpsc::unbounded_channel();
+        let relay =
+            node.open_relay(Setup { runtime, needs_role, answer, delegations }).await.unwrap();
         for _ in 0..30 {
             if relay.ready().await {
                 return Agent { node, relay, heard };

@@ -214,9 +214,10 @@ fn two_clusters_stay_apart_when_an_address_goes_from_one_to_the_other() {
 fn an_empty_agent_waits_for_a_majority_of_its_seeds() {
     in_a_network(|| {
         let [mut a, mut b, _without_agent] = hosts();
-        let flags = ["--seed-majority", "--join", "10.9.0.1,10.9.0.2,10.9.0.3"];
+        let flags = ["--join", "10.9.0.1,10.9.0.2,10.9.0.3"];
         a.start("a", &flags);
         a.wait_for("/v1/tidings/status", "too_few_seeds");
+        a.wait_for("/readyz", "10.9.0.2:7946: connection refused");
         assert_eq!(a.agent().get("/readyz").status, 503);
         b.start("b", &flags);
         a.write("k");

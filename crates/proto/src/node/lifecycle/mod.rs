@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `search/` | decides whom to ask after a start, without I/O |
 //! | `searching` | carries out its steps, or starts a new cluster |
+//! | `awaited_seeds` | says which seeds a node without state still waits for |
 //! | `joining` | sends join requests, and handles the responses |
 //! | `admitting` | decides how many members a joiner is sent |
 //! | `calling_back` | tells nodes that wait for a cluster that this one is synced |
@@ -13,6 +14,7 @@
 
 pub(crate) mod admitting;
 mod arriving;
+mod awaited_seeds;
 mod calling_back;
 mod farewell;
 mod joining;
@@ -34,10 +36,10 @@ use crate::node::receipts::Receipts;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::node::swim::{Joining, Swim, SwimCx};
 use arriving::Arrival;
+use awaited_seeds::AwaitedSeeds;
 use farewell::Farewell;
 use joining::{ATTEMPTS_MAX, Joins};
 use leaving::Leaving;
-use searching::AwaitedSeeds;
 
 /// The state of joining and leaving.
 #[derive(Debug, Default)]

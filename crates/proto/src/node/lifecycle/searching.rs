@@ -6,7 +6,6 @@
 //! off, a node without state also needs an answer from most of its seeds.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::io::{Alarm, CommandError, JoinFailure, Reply};
 use crate::node::lifecycle::LifecycleCx;
+use crate::node::lifecycle::awaited_seeds::AwaitedSeeds;
 use crate::node::lifecycle::joining::SEARCH;
 use crate::node::lifecycle::search::{
     ClusterSearch, JOIN_REQUEST_TIMEOUT, PeerState, ROUND, SearchSituation, SearchStep, StoredState,
@@ -35,57 +35,11 @@ pub(crate) struct SeedSearch {
     pub replaced_old: bool,
     /// A part of the state that has arrived during the search does not count.
     state: StoredState,
-    /// The entries that syncs had brought at the last step.
+    /// The entries that downloads had brought at the last step.
     received: u64,
     pub awaited_seeds: Option<AwaitedSeeds>,
 }
 
-/// The seeds that a node without state waits for before it starts a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct AwaitedSeeds {
-    /// The seeds that have answered, this node included.
-    answered: usize,
-    missing: Vec<(SocketAddr, Option<JoinFailure>)>,
-    /// The seeds whose names have no address.
-    unresolved: usize,
-    needs_majority: bool,
-}
-
-impl AwaitedSeeds {
-    fn seeds(&self) -> usize {
-        self.answered + self.missing.len() + self.unresolved
-    }
-
-    /// The others may be a running cluster behind a partition.
-    fn are_half_or_more(&self) -> bool {
-        2 * self.answered <= self.seeds()
-    }
-
-    fn forbid_start(&self) -> bool {
-        self.needs_majority && self.are_half_or_more()
-    }
-}
-
-impl fmt::Display for AwaitedSeeds {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (answered, seeds) = (self.answered, self.seeds());
-        write!(f, "this node has no data and reaches {answered} of {seeds} seeds: it waits for ")?;
-        f.write_str(match self.forbid_start() {
-            true => "more than half of them",
-            false => "the others, which may have the data",
-        })?;
-
-        for (addr, reason) in self.missing.iter().take(NAMED_MAX) {
-            write!(f, "; {addr}: {}", reason.unwrap_or(JoinFailure::Timeout))?;
-        }
-        if self.unresolved > 0 {
-            write!(f, "; a seed: {}", JoinFailure::Unresolved)?;
-        }
-        Ok(())
-    }
-}
-
-const NAMED_MAX: usize = 5;
 /// A stall is this much longer than the timeout of a request.
 const STALL_MARGIN: Duration = Duration::from_secs(1);
 
@@ -227,7 +181,7 @@ impl LifecycleCx<'_> {
     }
 
     fn note_progress(&mut self) {
-        let (received, now) = (self.env.stats.sync_entries_received, self.env.now.mono);
+        let (received, now) = (self.replica.downloaded(), self.env.now.mono);
         let search = self.lifecycle.joins.search.as_mut().expect("only a search has progress");
 
         if search.received < received || self.env.slow_responses.is_any_moving(now) {
@@ -318,11 +272,8 @@ impl LifecycleCx<'_> {
         let awaited = self.awaited_seeds().filter(|_| self.may_begin());
         let search = self.lifecycle.joins.search.as_mut().expect("only a search waits");
         let is_starting = !self.swim.is_synced() && search.plan.refused().is_none();
-        let has_failure = |it: &AwaitedSeeds| {
-            it.unresolved > 0 || it.missing.iter().any(|(_, reason)| reason.is_some())
-        };
         search.awaited_seeds =
-            awaited.filter(|it| is_starting && search.plan.count_synced() == 0 && has_failure(it));
+            awaited.filter(|it| is_starting && search.plan.count_synced() == 0 && it.has_failure());
 
         let live_peers = self.swim.table().live().len();
         if let Some(awaited) = search.awaited_seeds.as_ref().filter(|it| it.forbid_start()) {

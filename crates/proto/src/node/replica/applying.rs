@@ -68,6 +68,18 @@ impl From<Applied> for Handled {
     }
 }
 
+impl Applied {
+    fn after(merge: &MergeResult) -> Applied {
+        match merge {
+            MergeResult::Won(_) | MergeResult::Lost { .. } => Applied::New,
+            MergeResult::Held => Applied::Held,
+            MergeResult::Staged => Applied::Staged,
+            MergeResult::Stale => Applied::Stale,
+            MergeResult::Full => Applied::Full,
+        }
+    }
+}
+
 impl ReplicaCx<'_> {
     /// Applies an entry from another member.
     pub(crate) fn apply_entry(&mut self, entry: Entry, via: Source, force: bool) -> Applied {
@@ -134,13 +146,7 @@ impl ReplicaCx<'_> {
         if merges && matches!(applied, MergeResult::Won(_)) {
             self.apply_early_deltas();
         }
-        match applied {
-            MergeResult::Won(_) | MergeResult::Lost { .. } => Applied::New,
-            MergeResult::Held => Applied::Held,
-            MergeResult::Staged => Applied::Staged,
-            MergeResult::Stale => Applied::Stale,
-            MergeResult::Full => Applied::Full,
-        }
+        Applied::after(&applied)
     }
 
     /// Whether one of these writes has our writer id, but was not made here. Then the memory of this

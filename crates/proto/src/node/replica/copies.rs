@@ -15,7 +15,6 @@ use crate::io::{CommandError, CommandId, Reply};
 use crate::limits::UNCONFIRMED_BYTES_MIN;
 use crate::membership::record::Standing;
 use crate::membership::table::Slot;
-use crate::node::View;
 use crate::node::env::Phase;
 use crate::node::env::requests::{PendingRequest, RequestKind};
 use crate::node::swim::Swim;
@@ -70,19 +69,9 @@ impl Replica {
         let names = self.store.keyspaces().filter(|name| !name.starts_with('.'));
         names.map(|name| self.store.live_entries(name)).sum()
     }
-}
 
-#[doc(hidden)] // for the agent
-impl View<'_> {
-    /// The number of keys that would be lost with the last member.
-    pub fn user_keys(&self) -> usize {
-        self.node.replica.user_keys()
-    }
-
-    /// For how long writers have had to wait because no other member has their earlier writes.
-    pub fn writers_waited(&self) -> Option<Duration> {
-        let waited = self.node.replica.copies.unconfirmed.waited(self.node.env.now.mono);
-        waited.filter(|_| staying(&self.node.swim).next().is_some())
+    pub(crate) fn writers_waited(&self, swim: &Swim, now: Time) -> Option<Duration> {
+        self.copies.unconfirmed.waited(now).filter(|_| staying(swim).next().is_some())
     }
 }
 

@@ -111,6 +111,8 @@ pub(crate) struct Replica {
     deletes: RecentDeletes,
     /// Whether an entry has changed that signed state mirrors.
     has_shadowed_change: bool,
+    /// The entries that downloads have brought.
+    downloaded: u64,
     readers: Readers,
     pulling: Pulling,
     interests: Interests,
@@ -157,6 +159,7 @@ impl Replica {
             conflicts: Conflicts::default(),
             deletes: RecentDeletes::default(),
             has_shadowed_change: false,
+            downloaded: 0,
             readers: Readers::default(),
             pulling: Pulling::new(),
             interests: Interests::default(),
@@ -248,6 +251,10 @@ impl Replica {
     pub(crate) fn on_member_removed(&mut self, id: NodeId) {
         self.events.abandon(id);
         self.cursors.on_member_removed(id);
+    }
+
+    pub(crate) fn downloaded(&self) -> u64 {
+        self.downloaded
     }
 
     pub(crate) fn take_shadowed_change(&mut self) -> bool {

@@ -423,6 +423,7 @@ impl ReplicaCx<'_> {
                 return;
             };
             node.env.stats.sync_entries_received += 1;
+            node.replica.downloaded += 1;
 
             // A write that is new here still has to wait for its group and its causes.
             let is_covered = node.replica.store.vector().covers(entry.dot);
