@@ -45,6 +45,8 @@ pub(super) enum Code {
 pub(super) enum Cause {
     /// Redis would have accepted it. Frameworks hide such errors, so the pipeline counts them.
     Limit,
+    /// Redis has the command, or takes these keys together.
+    Unsupported,
     /// The value does not suit the command.
     Value(EditError),
     /// The ring or the level of the connection has no ordering.
@@ -66,6 +68,8 @@ pub(super) const WRONG_TYPE: Failure =
 pub(super) const MISFIT: Failure =
     Code::Uncertain.says("the answer of the owners does not fit the request");
 pub(super) const STOPPED: Failure = Code::Uncertain.says("the agent is stopping");
+pub(super) const ABANDONED: Failure =
+    plain("not run, because the client has closed the connection while the store was slow");
 pub(super) const NO_TOKEN: Failure = Code::NoAuth.says("Authentication required.");
 pub(super) const NO_CHANNEL: Failure = Code::NoPerm.says("No permissions to access a channel");
 pub(super) const CROWDED: Failure = Code::Oom
@@ -145,7 +149,7 @@ impl Failure {
         Failure { text: text.into(), ..self }
     }
 
-    fn caused_by(self, cause: Cause) -> Failure {
+    pub(super) fn caused_by(self, cause: Cause) -> Failure {
         Failure { cause, ..self }
     }
 }
@@ -224,7 +228,8 @@ pub(super) fn subcommand(command: &str, given: &[u8], known: &str) -> Failure {
 }
 
 pub(super) fn unsupported(what: &str, why: &str) -> Failure {
-    Code::Err.because(format!("{} is not supported: {why}", what.to_ascii_uppercase()))
+    let text = format!("{} is not supported: {why}", what.to_ascii_uppercase());
+    Code::Err.because(text).caused_by(Cause::Unsupported)
 }
 
 /// The start of an argument, as an error quotes it.

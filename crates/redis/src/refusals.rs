@@ -85,7 +85,7 @@ impl Refusal {
         let text = "Keys in request don't hash to the same slot: set the key prefix of \
             your library to a text in braces, such as {app}:, or give the keys such a common part";
         let lacking = Command { name, detail: Some("crossslot"), is_probe: false };
-        Refusal { failure: Code::CrossSlot.says(text), lacking }
+        Refusal { failure: Code::CrossSlot.says(text).caused_by(Cause::Unsupported), lacking }
     }
 
     /// For a command that is not in the table.
@@ -93,7 +93,10 @@ impl Refusal {
         let known = REFUSED.iter().find_map(|(names, why)| Some((find(names, given)?, why)));
         let (name, failure) = match known {
             Some((name, why)) => (name, unsupported(name, why)),
-            None => (find(OTHERS, given).unwrap_or("unknown"), unknown(given, arguments)),
+            None => match find(OTHERS, given) {
+                Some(name) => (name, unknown(given, arguments).caused_by(Cause::Unsupported)),
+                None => ("unknown", unknown(given, arguments)),
+            },
         };
         Refusal { failure, lacking: named(name, arguments) }
     }

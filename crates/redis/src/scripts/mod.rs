@@ -32,7 +32,7 @@ use self::reuse::Lease;
 use self::sandbox::{Raised, Sandbox};
 use crate::arguments::{only_slot, pattern, script_keys};
 use crate::drafts::{Reach, Scope};
-use crate::errors::{self, Code, Failure, Outcome, plain, shown};
+use crate::errors::{self, Cause, Code, Failure, Outcome, plain, shown};
 use crate::pubsub::{self, Kind, Verb};
 use crate::refusals::{self, Refusal};
 use crate::replies::Replies;
@@ -52,6 +52,8 @@ struct Calls<'a, 'b> {
     may_write: bool,
     written_bytes: usize,
     last_failure: Option<Failure>,
+    /// The last failure that Redis would not have had.
+    last_refusal: Option<Failure>,
 }
 
 /// As in Redis, the writes before an error stay. But a script that reaches a limit has no effect.
@@ -74,19 +76,32 @@ pub(crate) fn run(
 
     let sandbox = &lease.sandbox;
     let may_write = may_write && !is_read_only;
-    let mut calls =
-        Calls { scope, sandbox, declared: keys, may_write, written_bytes: 0, last_failure: None };
+    let mut calls = Calls {
+        scope,
+        sandbox,
+        declared: keys,
+        may_write,
+        written_bytes: 0,
+        last_failure: None,
+        last_refusal: None,
+    };
     let outcome = sandbox.run(script, keys, rest, |lua, given| calls.answer(lua, given));
+
+    // The script's author has not expected such an error, so it must not stop the script halfway.
+    let refusal = sandbox.fuel.refusal.take();
+    let is_refused = outcome.as_ref().is_ok_and(|end| calls.ends_refused(end, refusal.as_ref()));
+    if is_refused {
+        calls.written_bytes = 0;
+    }
+
     let outcome = outcome.and_then(|result| match result {
         Ok(value) => values::write(&value, 0, &sandbox.fuel, replies).map(Ok),
         Err(raised) => Ok(Err(calls.failure_of(raised, text))),
     });
-    if outcome.is_err() {
+    if outcome.is_err() || is_refused {
         scope.drafts.undo(before);
         scope.notes.messages.truncate(published);
     }
-
-    let refusal = sandbox.fuel.refusal.take();
     scope.notes.lacking.extend(refusal.and_then(|why| refusals::of_limit("eval", &why)));
 
     let own = std::mem::replace(&mut scope.drafts.steps, earlier);
@@ -132,8 +147,24 @@ impl Calls<'_, '_> {
             return Err(fuel.abort(why));
         }
         self.scope.notes.lacking.extend(refusals::of_limit("redis.call", &why));
+        if matches!(why.cause, Cause::Limit | Cause::Unsupported) {
+            self.last_refusal = Some(why.clone());
+        }
         let text = self.last_failure.insert(why).to_string();
         lua.create_table_from([("err", text)]).map(Value::Table)
+    }
+
+    /// Whether the script raises or returns an error that Redis does not have. An error has passed
+    /// through Lua, so only its text tells.
+    fn ends_refused(&self, end: &Result<Value, Raised>, of_sandbox: Option<&Failure>) -> bool {
+        let error = match end {
+            Ok(value) => values::error_in(value),
+            Err(raised) => {
+                raised.own.as_ref().or(self.last_failure.as_ref()).map(Failure::to_string)
+            }
+        };
+        let mut refusals = self.last_refusal.iter().chain(of_sandbox);
+        error.is_some_and(|error| refusals.any(|refusal| error.contains(refusal.text())))
     }
 
     fn declares_several_slots(&self) -> bool {

@@ -56,6 +56,12 @@ pub(super) fn write(value: &Value, depth: usize, fuel: &Fuel, replies: &mut Repl
     }
 }
 
+/// The text of the error that this result becomes.
+pub(super) fn error_in(result: &Value) -> Option<String> {
+    let Ok(Value::String(text)) = result.as_table()?.raw_get("err") else { return None };
+    Some(text.to_string_lossy())
+}
+
 /// The first of these fields that a table has decides about its kind. Without any, it is an array.
 fn write_table(table: &Table, depth: usize, fuel: &Fuel, replies: &mut Replies) -> Result<()> {
     for field in ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"] {

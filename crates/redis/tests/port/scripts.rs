@@ -77,6 +77,40 @@ fn a_script_that_reaches_a_limit_has_no_effect() {
 }
 
 #[test]
+fn a_script_that_ends_with_an_error_that_redis_lacks_has_no_effect() {
+    let agent = lone_store(&[]);
+    let (client, listener) = (&mut agent.connect(), &mut agent.connect());
+    client.wait_for("DEL k", ":0");
+    listener.check("SUBSCRIBE c -> *[subscribe c :1]");
+
+    for ending in [
+        "redis.call('sadd', 'orders', 'tea') -> -CROSSSLOT",
+        "return redis.pcall('sadd', 'orders', 'tea') -> -CROSSSLOT",
+        "local _, why = pcall(redis.call, 'get', 'x') error('no order: ' .. why) -> -ERR",
+        "redis.call('lpush', 'k', 'tea') -> -ERR LPUSH is not supported",
+        "redis.call('touch', 'k') -> -ERR unknown command",
+        "redis.call('setrange', '{k}long', 9000000, 'x') -> -ERR",
+        "cjson.decode(('1'):rep(2e6)) -> -ERR",
+    ] {
+        eval(client, &format!("redis.call('incr', 'k') redis.call('publish', 'c', 1) {ending}"));
+        assert_eq!(client.ask("EXISTS k"), ":0", "{ending}");
+    }
+    client.check("PUBLISH c first -> :1");
+    assert_eq!(listener.reply(), "*[message c first]");
+
+    // As in Redis, the writes stay after its own errors, and after one that the script has handled.
+    for (count, ending) in (1..).zip([
+        "redis.call('sadd', 'k', 'tea') -> -WRONGTYPE",
+        "redis.call('nonsense') -> -ERR unknown command",
+        "redis.pcall('get', 'x') return 7 -> :7",
+        "redis.pcall('get', 'x') redis.call('sadd', 'k', 'tea') -> -WRONGTYPE",
+    ]) {
+        eval(client, &format!("redis.call('incr', 'k') {ending}"));
+        client.check(&format!("GET k -> {count}"));
+    }
+}
+
+#[test]
 fn clients_at_all_agents_get_distinct_numbers_from_a_script_that_one_has_loaded() {
     let agents = cluster();
     let mut first = agents[0].connect();
