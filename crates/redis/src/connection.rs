@@ -1,5 +1,6 @@
 //! Reads and writes one connection, within limits: one read and one write for each batch.
 
+use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
@@ -15,11 +16,12 @@ use tidings_store::ring::LINEARIZABLE_OFF;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
+use super::abandonment::Abandonment;
 use super::budget::{FREE_BYTES, Share};
 use super::errors::{Code, NO_TOKEN, over_limit};
 use super::pipeline::Pipeline;
 use super::requests::{Limits, Request, Requests};
-use super::session::Session;
+use super::session::{Server, Session};
 use super::turns;
 
 const LIMITS: Limits =
@@ -39,18 +41,32 @@ const TIGHT_STALL: Duration = Duration::from_secs(2);
 /// To close a socket with unread input would discard the last reply. So input is read for so long.
 const LINGER: Duration = Duration::from_secs(1);
 
+/// While the store is slow, so much input is read ahead, to see whether the client has closed.
+const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
+
+/// Reads ahead while the pipeline waits.
+struct Lookout<'a> {
+    stream: &'a mut Stream,
+    requests: &'a mut Requests,
+    server: &'a Server,
+    abandonment: &'a Abandonment,
+}
+
 struct Connection {
     stream: Stream,
     requests: Requests,
     pipeline: Pipeline,
     share: Share,
     activity: Arc<Activity>,
+    /// The session has these too, but is borrowed while a command runs.
+    shared: (Arc<Server>, Abandonment),
 }
 
 pub(super) async fn serve(stream: Stream, pipeline: Pipeline, activity: Arc<Activity>) {
     let share = pipeline.session.server.budget.share();
     let requests = Requests::default();
-    let mut connection = Connection { stream, requests, pipeline, share, activity };
+    let shared = (pipeline.session.server.clone(), pipeline.session.abandonment.clone());
+    let mut connection = Connection { stream, requests, pipeline, share, activity, shared };
     if let Err(error) = turns::timed(pin!(connection.run())).await {
         tracing::debug!("redis: a connection has ended: {error}");
     }
@@ -93,9 +109,17 @@ impl Connection {
                 }
                 (true, false) => LIMITS,
             };
-            match self.requests.next(limits) {
+            let request = self.requests.next(limits);
+            if !matches!(request, None | Some(Request::Command(_))) {
+                self.finish().await;
+            }
+            match request {
                 None => needs_input = true,
-                Some(Request::Command(words)) => self.pipeline.run(&words).await,
+                Some(Request::Command(words)) => {
+                    let (pipeline, lookout) = self.divide();
+                    lookout.beside(pipeline.run(&words)).await;
+                    self.pipeline.session.has_ended |= self.is_abandoned();
+                }
                 Some(Request::TooLarge(_)) if !has_access => self.pipeline.refuse(&NO_TOKEN).await,
                 Some(Request::TooLarge(text)) if is_tight => {
                     let text = format!("{text}, while other clients hold much memory");
@@ -118,8 +142,23 @@ impl Connection {
             tokio::task::coop::consume_budget().await;
             turns::yield_if_due().await;
         }
-        self.pipeline.finish().await;
+        self.finish().await;
         Ok(needs_input)
+    }
+
+    async fn finish(&mut self) {
+        let (pipeline, lookout) = self.divide();
+        lookout.beside(pipeline.finish()).await;
+        self.pipeline.session.has_ended |= self.is_abandoned();
+    }
+
+    fn divide(&mut self) -> (&mut Pipeline, Lookout<'_>) {
+        let Connection { stream, requests, pipeline, shared: (server, abandonment), .. } = self;
+        (pipeline, Lookout { stream, requests, server, abandonment })
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.pipeline.session.abandonment.check().is_err()
     }
 
     /// Adds the next messages of a subscriber to its replies.
@@ -213,6 +252,37 @@ impl Connection {
 
     fn unread_bytes(&self) -> usize {
         self.pipeline.replies.unsent().len()
+    }
+}
+
+impl Lookout<'_> {
+    async fn beside(self, work: impl Future<Output = ()>) {
+        let mut work = pin!(work);
+        // Most commands only enter the window, and need no timer.
+        if poll_fn(|cx| Poll::Ready(work.as_mut().poll(cx))).await.is_pending() {
+            tokio::select! {
+                biased; // if the store and the end of the input are both late, the end counts first
+                never = self.watch() => match never {},
+                () = work => {}
+            }
+        }
+    }
+
+    async fn watch(self) -> Infallible {
+        let Lookout { stream, requests, server, abandonment } = self;
+        abandonment.note_progress();
+        abandonment.stalled().await;
+
+        let mut share = server.budget.share();
+        while requests.held_bytes() < READ_AHEAD_BYTES_MAX && !server.budget.is_spent() {
+            let Ok(bytes @ 1..) = stream.read_buf(requests.space()).await else {
+                abandonment.abandon();
+                break;
+            };
+            server.counts.received_bytes.add(bytes);
+            share.hold(requests.held_bytes());
+        }
+        pending().await
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::sync::Arc;
 
 use tidings_store::Bytes;
 use tidings_store::io::{Command, Error, Level, Operation, Reply};
@@ -14,6 +15,7 @@ use tidings_store::slot::{Partition, Position};
 
 use super::arguments::keyword;
 use super::errors::{self, Code, Outcome, SYNTAX};
+use super::flushing::RunningFlush;
 use super::group::{Group, Origin};
 use super::replies::Replies;
 use super::session::Session;
@@ -33,7 +35,7 @@ const REQUESTS_AT_ONCE: usize = 512;
 struct Flush {
     /// `None` for all.
     database: Option<Database>,
-    level: Level,
+    running: Arc<RunningFlush>,
     /// The most keys that one request deletes.
     request_keys: usize,
     /// Where the next page begins, for each partition that is not read to its end.
@@ -63,9 +65,13 @@ pub(super) async fn run(
 
     // Above a majority, a transaction repairs its keys one after another, and would time out.
     let has_transactions = ring.has_ordering() && read.is_none() && write.is_none();
+    let database = (!is_all).then(|| session.identity.database());
+    let server = session.server.clone();
+    let level = Level { read, write, is_sloppy: false };
+    let guard = server.flushes.begin(database, level, session.login.clone());
     let mut flush = Flush {
-        database: (!is_all).then(|| session.identity.database()),
-        level: Level { read, write, is_sloppy: false },
+        database,
+        running: guard.flush.clone(),
         request_keys: if has_transactions { PAGE_KEYS_MAX } else { 1 },
         cursors: Partition::all().map(|partition| partition.positions().start).collect(),
         has_begun: false,
@@ -77,6 +83,10 @@ pub(super) async fn run(
         }
         outcome => outcome,
     };
+    // A delete that a command has begun must not overtake the writes that follow the flush.
+    let turn = flush.running.take_turn().await;
+    drop((guard, turn));
+
     session.identity.record_change(&outcome);
     outcome.map(|()| replies.ok())
 }
@@ -111,14 +121,14 @@ impl Flush {
         let limit = PAGE_KEYS_MAX.min(ROUND_KEYS_MAX / width);
         let ask = |from: Position| {
             let filter = Filter { database: self.database, pattern: None };
-            (from, session.send(Command::Names { from, limit, level: self.level, filter }))
+            (from, session.send(Command::Names { from, limit, level: self.running.level, filter }))
         };
         let asked = Vec::from_iter(self.cursors.drain(..width).map(ask));
 
         let mut pages = Vec::new();
         for (from, reply) in asked {
             let Reply::Page(page) = reply.await? else { unreachable!("a scan gets `Reply::Page`") };
-            if page.withheld.iter().any(|&database| self.covers(database)) {
+            if page.withheld.iter().any(|&database| self.running.covers(database)) {
                 return Err(Code::NoPerm.says("the owners do not let this user read all keys"));
             }
             if page.next < from.partition().positions().end {
@@ -126,7 +136,7 @@ impl Flush {
             }
 
             let keys = page.entries.into_iter().map(|(key, _)| key).chain(page.doubtful);
-            let keys = Vec::from_iter(keys.filter(|key| self.covers(key.database)));
+            let keys = Vec::from_iter(keys.filter(|key| self.running.covers(key.database)));
             if !keys.is_empty() {
                 pages.push(keys);
             }
@@ -137,10 +147,20 @@ impl Flush {
     /// The keys of each request are of one partition.
     async fn delete(&mut self, session: &mut Session, requests: &[&[Key]]) -> Outcome {
         self.has_begun = true;
+        let _turn = self.running.take_turn().await;
+
         let mut groups = Vec::new();
         for keys in requests {
-            let steps = keys.iter().map(|key| (key.clone(), Operation::Delete.into())).collect();
-            groups.push(Group::start_at(session, self.level, Origin::OneCommand, steps));
+            let old = keys.iter().filter(|key| !self.running.has_deleted(key));
+            let steps = VecDeque::from_iter(old.map(|key| (key.clone(), Operation::Delete.into())));
+            if !steps.is_empty() {
+                groups.push(Group::start_at(
+                    session,
+                    self.running.level,
+                    Origin::OneCommand,
+                    steps,
+                ));
+            }
         }
 
         // Even after a failure, no delete may outlast the reply and take a later write.
@@ -154,9 +174,5 @@ impl Flush {
             turns::yield_if_due().await;
         }
         outcome
-    }
-
-    fn covers(&self, database: Database) -> bool {
-        self.database.is_none_or(|wanted| wanted == database)
     }
 }

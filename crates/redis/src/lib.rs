@@ -8,6 +8,7 @@
 //! | `service` | Starts what connections share, and serves any stream, also one in memory. |
 //! | `connection` | Reads `requests` and writes `replies`, within its `turns` and the `budget` of memory. |
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
+//! | `abandonment`, `flushing` | Keep the commands of a client that has given up, and a flush, from undoing later writes. |
 //! | `group` | Sends several operations of one slot together. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
 //! | `scripts`, `texts`, `workers` | Run scripts, keep their texts, and give them threads. |
@@ -25,6 +26,7 @@
 //! | `errors` | Says why a command has failed, and whether it may have written. |
 //! | `refusals` | Names and explains the commands that the port lacks. |
 
+mod abandonment;
 mod acl;
 mod arguments;
 mod backlog;
@@ -38,6 +40,7 @@ mod drafts;
 mod errors;
 mod excerpts;
 mod flush;
+mod flushing;
 mod group;
 mod hub;
 mod identity;

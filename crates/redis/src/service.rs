@@ -77,6 +77,7 @@ impl Service {
             key_count: KeyCount::default(),
             ports: KnownPorts::default(),
             walks: Semaphore::new(WALKS_MAX),
+            flushes: Default::default(),
             refusal: Notify::new(),
             full_sorted_sets: Default::default(),
             started: Instant::now(),

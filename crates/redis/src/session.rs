@@ -20,10 +20,12 @@ use tidings_store::ring::{DATABASES_OFF, LINEARIZABLE_OFF};
 use tidings_store::slot::slot_of;
 use tokio::sync::{Notify, Semaphore};
 
+use super::abandonment::Abandonment;
 use super::arguments::{integer, keyword};
 use super::budget::{Budget, ReadsAhead};
 use super::counts::Counts;
 use super::errors::{self, Code, Failure, Outcome, SYNTAX, over_limit, plain, shown};
+use super::flushing::Flushes;
 use super::hub::{Hub, Subscriber};
 use super::identity::Identity;
 use super::key_count::KeyCount;
@@ -60,6 +62,7 @@ pub(super) struct Server {
     pub(super) ports: KnownPorts,
     /// The turns of the commands that walk through all keys.
     pub(super) walks: Semaphore,
+    pub(super) flushes: Flushes,
     /// Wakes the task that raises the alarm.
     pub(super) refusal: Notify,
     pub(super) full_sorted_sets: Mutex<RecentKeys>,
@@ -95,6 +98,7 @@ pub(super) struct Session {
     pub(super) subscriber: Option<Box<Subscriber>>,
     pub(super) level: Level,
     pub(super) has_ended: bool,
+    pub(super) abandonment: Abandonment,
     /// The client may have ignored the refusal of its `SELECT`, and must not use the wrong database.
     pub(super) wants_other_database: bool,
     /// The last epoch in which this agent was seen to be a member, or 0.
@@ -127,6 +131,7 @@ impl Session {
             subscriber: None,
             level: Level::default(),
             has_ended: false,
+            abandonment: Abandonment::new(),
             wants_other_database: false,
             member_at_epoch: 0,
             id,

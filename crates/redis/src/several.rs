@@ -8,6 +8,7 @@ use tidings_store::transaction::{Action, Yield};
 
 use super::budget::Budget;
 use super::errors::{self, Cause, Failure, Outcome, over_limit, shown};
+use super::group::Origin;
 use super::keys;
 use super::replies::Replies;
 use super::session::Session;
@@ -186,7 +187,7 @@ async fn gather(
 ) -> Outcome<Answer> {
     let writes = requests.iter().any(|steps| steps[0].1.writes());
     let mut waiting = requests.into_iter().peekable();
-    let mut window = Window::new();
+    let mut window = Window::new(Origin::OneCommand);
     let mut share = session.server.budget.share();
     let mut failure = None;
     let mut may_have_written = false;
@@ -241,7 +242,7 @@ pub(super) async fn getex(
 }
 
 pub(super) async fn one(session: &mut Session, key: &Bytes, action: Action) -> Outcome<Yield> {
-    let mut window = Window::new();
+    let mut window = Window::new(Origin::OneCommand);
     window.start(session, key, (action, ()));
     window.next(session).await.expect("an empty window takes any").1
 }

@@ -38,6 +38,7 @@ pub(super) struct Window<T> {
     groups: BTreeMap<u16, Group>,
     /// It changes only while the window is empty.
     order: Order,
+    origin: Origin,
 }
 
 /// What the operations have in common that keep their order.
@@ -83,8 +84,9 @@ enum State {
 }
 
 impl<T> Window<T> {
-    pub(super) fn new() -> Window<T> {
-        Window { started: VecDeque::new(), unsent: 0, groups: BTreeMap::new(), order: Order::Key }
+    pub(super) fn new(origin: Origin) -> Window<T> {
+        let (started, groups) = (VecDeque::new(), BTreeMap::new());
+        Window { started, unsent: 0, groups, order: Order::Key, origin }
     }
 
     /// Gives the operation back if an earlier one has to end first. An empty window takes any.
@@ -114,7 +116,8 @@ impl<T> Window<T> {
 
         // A write waits until the connection does, so that the next ones can join it.
         let mut started = Started::new(session, key, slot, &action, note, place);
-        started.state = if is_behind || self.order == Order::Slot && action.writes() {
+        let waits = is_behind || self.order == Order::Slot && action.writes();
+        started.state = if waits || self.may_begin(session).is_err() {
             self.unsent += 1;
             State::Unsent(action)
         } else {
@@ -183,6 +186,14 @@ impl<T> Window<T> {
         Some((note, result.map(|(done, _)| done)))
     }
 
+    /// A command that has begun goes on to its end, also without its client.
+    fn may_begin(&self, session: &Session) -> Outcome {
+        match self.origin {
+            Origin::Pipeline => session.abandonment.check(),
+            Origin::OneCommand => Ok(()),
+        }
+    }
+
     fn has_room(&self, session: &Session, operations: usize) -> bool {
         let fits = self.started.len() + operations <= WIDTH && !session.server.budget.is_spent();
         fits || self.started.is_empty()
@@ -206,6 +217,16 @@ impl<T> Window<T> {
 
     /// Lets each slot go on whose earlier operations have ended, so that a busy key stops only its own.
     fn advance(&mut self, cx: &mut Context<'_>, session: &Session) {
+        if let Err(why) = self.may_begin(session) {
+            let is_unsent =
+                |it: &&mut Started<T>| matches!(it.state, State::Unsent(_) | State::Unstarted(_));
+            for started in self.started.iter_mut().filter(is_unsent) {
+                started.state = State::Ended(Err(why.clone()));
+            }
+            self.unsent = 0;
+            return;
+        }
+
         let mut busy = Vec::with_capacity(WIDTH);
         for place in 0..self.started.len() {
             let Started { slot, kind, .. } = self.started[place];

@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "crates/redis/src",
         "budget counts errors inline key_count permission replies turns \
-         < arguments ports requests workers \
+         < abandonment arguments flushing ports requests workers \
          < reading < ranking < shape < refusals < keys users < logins sorted \
          < identity rechecking texts < hub \
          < session < group pubsub < acl cluster info table window < sets traffic < scan several \

@@ -94,9 +94,11 @@ impl Pipeline {
         &mut self,
         name: &'static str,
         deferred: Deferred,
+        begun: Outcome,
     ) -> Outcome {
         let Deferred { before, kind, slot, tickets, audited, ended } = deferred;
         self.replies.extend(&before);
+        begun?;
 
         let mut slots = Slots::default();
         slots

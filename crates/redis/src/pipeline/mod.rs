@@ -18,7 +18,7 @@ use self::deferred::Deferred;
 use self::multi::{Multi, State};
 use super::arguments::{integer, keyword};
 use super::errors::{self, Failure, Outcome, plain};
-use super::group::is_plain;
+use super::group::{Origin, is_plain};
 use super::keys::{self, Call};
 use super::queues::Queues;
 use super::refusals::Refusal;
@@ -50,7 +50,7 @@ enum Awaited {
 
 impl Pipeline {
     pub(super) fn new(session: Session, queues: Queues, traffic: Arc<CommandTraffic>) -> Pipeline {
-        let (replies, window) = (Replies::default(), Window::new());
+        let (replies, window) = (Replies::default(), Window::new(Origin::Pipeline));
         Pipeline {
             session,
             replies,
@@ -114,10 +114,14 @@ impl Pipeline {
         let Some(((begun, awaited), result)) = self.window.next(&mut self.session).await else {
             return false;
         };
+        self.session.abandonment.note_progress();
+
         let name = begun.spec.name;
         let written = match awaited {
             Awaited::Operation(shape) => self.write_result(shape, result).await,
-            Awaited::Job(deferred) => Box::pin(self.write_deferred(name, *deferred)).await,
+            Awaited::Job(deferred) => {
+                Box::pin(self.write_deferred(name, *deferred, result.map(drop))).await
+            }
         };
 
         if let Err(why) = written {
@@ -155,6 +159,9 @@ impl Pipeline {
         {
             allowed = Box::pin(cluster::redirect(&self.session, key)).await;
         }
+        if allowed.is_ok() && self.multi.state == State::Outside {
+            allowed = self.follow_flushes(spec, arguments).await;
+        }
         self.session.server.counts.commands.add(allowed.is_ok().into());
         let state = if spec.name == "quit" { State::Outside } else { self.multi.state };
         if let Run::Control(control) = spec.run
@@ -183,6 +190,28 @@ impl Pipeline {
         self.start(spec, arguments).await
     }
 
+    /// Returns once the running flushes can neither show in this command nor undo it.
+    async fn follow_flushes(&mut self, spec: &Spec, arguments: &[Bytes]) -> Outcome {
+        if !spec.run.uses_keys() || matches!(spec.run, Run::Flush { .. }) {
+            return Ok(());
+        }
+
+        let database = self.session.identity.database();
+        for flush in self.session.server.flushes.running().iter().filter(|it| it.covers(database)) {
+            let mut keys =
+                Vec::from_iter(spec.keys(arguments).map(|it| self.session.identity.key(it)));
+            keys.retain(|key| !flush.has_deleted(key));
+
+            // A script can use keys that it does not name.
+            if !spec.run.names_key() || matches!(spec.run, Run::Eval { .. }) {
+                Box::pin(flush.ended()).await;
+            } else if !keys.is_empty() {
+                Box::pin(flush.delete_first(&self.session.server.store, &keys)).await?;
+            }
+        }
+        self.session.abandonment.check()
+    }
+
     async fn start(&mut self, spec: &'static Spec, arguments: &[Bytes]) -> Outcome {
         if matches!(spec.run, Run::Eval { .. } | Run::Move(_)) && self.may_defer(spec, arguments) {
             return Box::pin(self.defer_script(spec, arguments)).await;
@@ -190,6 +219,7 @@ impl Pipeline {
 
         let Some((action, shape)) = single(spec.run, arguments).transpose()? else {
             self.finish().await;
+            self.session.abandonment.check()?;
             return self.run_alone(spec, arguments).await;
         };
         if !is_plain(&action) {

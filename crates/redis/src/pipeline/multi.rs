@@ -206,6 +206,16 @@ impl Pipeline {
 
     /// Commands without keys run after all slots, so a `PUBLISH` announces only what is written.
     async fn exec(&mut self, multi: Multi) -> Outcome {
+        for (spec, arguments) in &multi.queued {
+            // The commands after it use another database.
+            if spec.name == "select" {
+                for flush in self.session.server.flushes.running() {
+                    flush.ended().await;
+                }
+            }
+            self.follow_flushes(spec, arguments).await?;
+        }
+
         let may_defer = multi.watched.is_empty()
             && multi.bytes <= FREE_BYTES
             && multi.queued.iter().all(|(spec, arguments)| self.may_defer(spec, arguments));
@@ -223,7 +233,7 @@ impl Pipeline {
             self.finish().await;
         }
 
-        let tickets = match planned {
+        let tickets = match self.session.abandonment.check().and(planned) {
             Ok(tickets) => slots
                 .run(&mut self.session, &self.queues)
                 .await

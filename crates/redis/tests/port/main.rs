@@ -1,5 +1,6 @@
 //! Sends commands to the Redis ports of agents that run in memory and in virtual time.
 
+mod abandoned;
 mod bulk;
 mod client;
 mod flush;

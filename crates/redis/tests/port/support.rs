@@ -125,6 +125,12 @@ impl Agent {
     }
 }
 
+impl Client {
+    pub(crate) fn close_sending_side(&mut self) {
+        wait(self.0.get_mut().0.shutdown()).unwrap();
+    }
+}
+
 impl Read for Connection {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         wait(self.0.read(buffer))

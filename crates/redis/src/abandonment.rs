@@ -1,0 +1,66 @@
+//! Decides whether a client has given up on its commands.
+//!
+//! A client that times out closes its connection, opens another, and goes on writing. Its old commands
+//! must not overwrite those writes. But `nc` closes its side at once, and still wants its replies.
+//! So a closed connection is *abandoned* only if it has waited half a second for one reply.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+use super::errors::{ABANDONED, Outcome};
+use super::turns;
+
+/// Half the shortest default timeout of common clients, which is that of Rails.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// The connection and its pipeline each have a clone.
+#[derive(Clone)]
+pub(super) struct Abandonment(Arc<Mutex<ClientWait>>);
+
+#[derive(Clone, Copy)]
+enum ClientWait {
+    Since(Instant),
+    Abandoned,
+}
+
+impl Abandonment {
+    pub(super) fn new() -> Abandonment {
+        Abandonment(Arc::new(Mutex::new(ClientWait::Since(Instant::now()))))
+    }
+
+    /// A wait begins, or a command has ended.
+    pub(super) fn note_progress(&self) {
+        if let ClientWait::Since(since) = &mut *self.lock() {
+            *since = turns::step_began();
+        }
+    }
+
+    /// Returns once no command has ended for so long that the client may give up.
+    pub(super) async fn stalled(&self) {
+        while let Some(due) = self.due().filter(|&due| Instant::now() < due) {
+            sleep_until(due).await;
+        }
+    }
+
+    pub(super) fn abandon(&self) {
+        *self.lock() = ClientWait::Abandoned;
+    }
+
+    /// Fails if no further command may begin.
+    pub(super) fn check(&self) -> Outcome {
+        self.due().map(drop).ok_or(ABANDONED)
+    }
+
+    fn due(&self) -> Option<Instant> {
+        match *self.lock() {
+            ClientWait::Since(since) => Some(since + PATIENCE),
+            ClientWait::Abandoned => None,
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, ClientWait> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
