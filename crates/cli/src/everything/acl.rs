@@ -35,6 +35,7 @@ pub(super) fn plan<'a>(
     agent: &'a Client,
     manifest: &Manifest,
     folder: &Path,
+    write: fn(&Client, &Path) -> Result<(), Failure>,
 ) -> Result<Vec<Step<'a>>, Failure> {
     if manifest.acl.is_none() {
         return Ok(Vec::new());
@@ -44,7 +45,7 @@ pub(super) fn plan<'a>(
         warn(&format!("the ACLs stay as they are: `tidings kv restore {path:?}` restores them"));
         return Ok(Vec::new());
     }
-    Ok(vec![Step::new("write the ACLs", move || backup::fill(agent, &path))])
+    Ok(vec![Step::new("write the ACLs", move || write(agent, &path))])
 }
 
 /// Whether the caller can see that the agent has only the built-in token and policy.

@@ -49,9 +49,9 @@ pub(super) fn effect_without(missing: &[String]) -> Option<String> {
 
     (!missing.is_empty()).then(|| {
         format!(
-            "Hosts of the backup have not joined: {named}{more}. If one of them has survived, start \
-             it first. Otherwise the restore undoes the later changes of ACLs, external services \
-             and prepared queries that it has, so deleted tokens work again."
+            "Hosts of the backup have not joined: {named}{more}. If one of them has survived, let \
+             it join first. Otherwise the restore undoes the later changes of ACLs, external \
+             services and prepared queries that it has, so deleted tokens work again."
         )
     })
 }
@@ -62,8 +62,8 @@ async fn live_names(agent: &Client) -> Result<BTreeSet<String>, Failure> {
     Ok(members.into_iter().filter(is_live).map(|member| member.name).collect())
 }
 
-/// A running host contacts one of its seeds in ten probe periods, and may need a second try.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// A running host can take 30 s to find new voters.
+const PATIENCE: Duration = Duration::from_secs(45);
 const PAUSE: Duration = Duration::from_millis(250);
 /// Every member has all signed state, so a part of a larger cluster is enough.
 const SAVED_MAX: usize = 10_000;

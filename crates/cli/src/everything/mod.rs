@@ -111,6 +111,7 @@ struct Cluster {
     has_log: bool,
     has_ring: bool,
     gossip_keys: u64,
+    has_deleted: bool,
     requires_signatures: bool,
 }
 
@@ -127,6 +128,7 @@ impl Cluster {
             has_log: status.consensus.is_some_and(|it| it.log.is_some()),
             has_ring: status.store.is_some_and(|it| it.epoch.is_some()),
             requires_signatures: status.signatures.is_some_and(|it| it.mode == "require"),
+            has_deleted: status.tombstones.count > 0 || status.tombstones.has_collected,
             gossip_keys: status.entries.live as u64,
         })
     }

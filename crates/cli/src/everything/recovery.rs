@@ -77,7 +77,7 @@ pub(super) fn plan<'a>(
         true => super::ring::plan_recovery(agent, &flags.folder, attempt, &log_alone)?,
         false => super::ring::plan(agent, cluster, manifest, &flags.folder)?,
     });
-    steps.extend(acl::plan(agent, manifest, &flags.folder)?);
+    steps.extend(acl::plan(agent, manifest, &flags.folder, crate::backup::fill)?);
 
     // Until its last request, a repetition finds the cluster in this recovery.
     steps.push(Step::new("write the strong keys of the snapshot", move || {

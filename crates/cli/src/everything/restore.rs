@@ -17,7 +17,9 @@ const PAUSE: Duration = Duration::from_secs(10);
 /// What the cluster has when the restore begins.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Start {
-    Empty,
+    New,
+    /// It has no keys, but has had some. Its deletes are what the restore is meant to undo.
+    Emptied,
     InUse,
 }
 
@@ -74,9 +76,10 @@ fn survey(agent: &Client, manifest: &Manifest) -> Result<(Cluster, Start, Vec<St
     // Keys that arrive after this moment are those of surviving members, and must stay.
     let was_in_use = has_log_or_ring(&cluster) || backup::has_data(agent)?;
     let missing = if was_in_use { Vec::new() } else { holders::wait(agent, manifest)? };
+    let empty = if cluster.has_deleted { Start::Emptied } else { Start::New };
     let with_start = |cluster: Cluster| match was_in_use || has_log_or_ring(&cluster) {
         true => (cluster, Start::InUse, Vec::new()),
-        false => (cluster, Start::Empty, missing),
+        false => (cluster, empty, missing),
     };
 
     let lacks_log = manifest.consensus.is_some() && !cluster.has_log;
@@ -113,7 +116,7 @@ fn plan<'a>(
         warn("--voter has no effect, because this restore founds no Raft log");
     }
     let is_in_use = start == Start::InUse;
-    let write = if is_in_use { backup::restore_all } else { backup::fill };
+    let write = if start == Start::New { backup::fill } else { backup::restore_all };
     let snapshot = move || write(agent, &flags.folder.join(SNAPSHOT_FILE));
     let parts = [
         #[cfg(feature = "consensus")]
@@ -121,7 +124,7 @@ fn plan<'a>(
         #[cfg(feature = "store")]
         super::ring::plan(agent, cluster, manifest, &flags.folder)?,
         vec![Step::new("write the keys, flags and policies of the snapshot", snapshot)],
-        super::acl::plan(agent, manifest, &flags.folder)?,
+        super::acl::plan(agent, manifest, &flags.folder, write)?,
     ];
 
     let effect = format!(

@@ -102,7 +102,7 @@ fn pace(pace: &Pace) -> String {
 }
 
 /// Deletes that are not garbage-collected yet, and the members that delay this.
-fn tombstones(Tombstones { count, ahead, wait_for }: &Tombstones) -> String {
+fn tombstones(Tombstones { count, ahead, wait_for, .. }: &Tombstones) -> String {
     let mut line = count.to_string();
     if !wait_for.is_empty() && *count > 0 {
         line += &format!(", waiting for {}", wait_for.join(", "));

@@ -98,6 +98,7 @@ fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
             count: view.tombstones(),
             ahead: view.tombstones_ahead(),
             wait_for: view.members_blocking_gc(),
+            has_collected: view.has_collected(),
         },
         keyspaces: view.keyspaces().iter().map(ToString::to_string).collect(),
         fingerprints: api::Fingerprints {

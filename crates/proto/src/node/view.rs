@@ -498,6 +498,12 @@ impl<'a> View<'a> {
         self.node.replica.store().tombstones()
     }
 
+    /// Whether the cluster has ever collected a tombstone.
+    #[doc(hidden)]
+    pub fn has_collected(&self) -> bool {
+        self.node.replica.has_collected()
+    }
+
     /// What they count towards `tombstone_bytes_max`.
     pub fn tombstone_bytes(&self) -> usize {
         self.node.replica.store().census().tombstone_bytes
@@ -714,7 +720,7 @@ impl<'a> View<'a> {
             pulls: false,
         };
         let is_held_back = TOPICS.into_iter().any(|topic| node.gossip.never_sent(topic) > 0)
-            || (self.is_budget_short() && node.gossip.backlog() > 0);
+            || node.gossip.waits_for_budget();
         let signed = node.signed.as_ref().map_or(Time::ZERO, |signed| signed.changed());
         // A node that is alone has nobody to send its backlog to.
         let changed = match is_held_back && self.alive() > 1 || self.signed_lag().is_some() {

@@ -181,6 +181,8 @@ pub struct Tombstones {
     /// Those with a timestamp in the future.
     pub ahead: usize,
     pub wait_for: Vec<String>,
+    /// Whether the cluster has ever collected one.
+    pub has_collected: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]

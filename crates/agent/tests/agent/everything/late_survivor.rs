@@ -115,6 +115,29 @@ fn what_a_survivor_brings_during_the_restore_stays() {
     expect_later(&[&survivor, &new]);
 }
 
+#[test]
+fn a_cluster_whose_keys_were_all_deleted_is_no_new_one() {
+    for tombstones in [Tombstones::Held, Tombstones::Collected] {
+        let dir = TempDir::new().unwrap();
+        let mut command = tidings();
+        let interval = if tombstones == Tombstones::Collected { "1s" } else { "1h" };
+        command.env("TIDINGS_GOSSIP_GC_INTERVAL", interval);
+        let site = Site { agent: Agent::start_by(command, "a", &[]), dir: dir.path() };
+        site.agent.wait_until_ready();
+
+        for line in ["kv put app/x saved", "backup monday", "kv delete --recurse app/"] {
+            ask(&site, line);
+        }
+        eventually("the tombstone is as planned", || {
+            let count = &site.agent.get("/v1/tidings/status").json()["tombstones"]["count"];
+            (*count == u64::from(tombstones == Tombstones::Held)).then_some(())
+        });
+
+        ask(&site, "restore monday");
+        assert_eq!(ask(&site, "kv get app/x"), "saved");
+    }
+}
+
 /// The member `web` of a cluster that was saved, has changed since, and has then lost its voter.
 fn survive(dir: &Path, tombstones: Tombstones) -> Site<'_> {
     fs::write(dir.join("saved.hcl"), r#"key "saved" { policy = "read" }"#).unwrap();

@@ -306,6 +306,7 @@ impl Gossip {
     pub(crate) fn keep_house(&mut self, now: Time) {
         self.relay.forwarded.expire(now);
         self.links.forget_idle(now);
+        self.relay.has_left_to_syncs &= self.is_budget_short();
     }
 
     /// The updates that wait to be sent.

@@ -45,6 +45,8 @@ pub(super) struct Relay {
     roots: Vec<Slot>,
     /// The end of the last wait of the ordinary lane for the byte budget. Zero once the lane is empty.
     paced_until: Time,
+    /// Whether keys have left that lane for syncs while that budget has been short.
+    pub has_left_to_syncs: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,7 +124,13 @@ impl Gossip {
     pub(crate) fn leave_held_keys_to_syncs(&mut self) {
         if self.holds_own_updates() {
             self.relay.drop_unsent(Topic::State);
+            self.relay.has_left_to_syncs = true;
         }
+    }
+
+    /// Whether the byte budget holds updates back, in a queue or for syncs.
+    pub(crate) fn waits_for_budget(&self) -> bool {
+        self.is_budget_short() && self.backlog() > 0 || self.relay.has_left_to_syncs
     }
 
     /// How long the byte budget needs for all that waits in the links, and for so many further bytes.

@@ -253,6 +253,10 @@ impl Replica {
         self.cursors.on_member_removed(id);
     }
 
+    pub(crate) fn has_collected(&self) -> bool {
+        self.gc.epochs.head() != 0
+    }
+
     pub(crate) fn downloaded(&self) -> u64 {
         self.downloaded
     }
