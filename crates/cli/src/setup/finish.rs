@@ -8,7 +8,7 @@ use tidings_server::acl::WAN_POLICY;
 use tidings_server::api::members::Member;
 use tidings_server::api::sites::Site;
 use tidings_server::api::status::Status;
-use tidings_server::api::verdict::{Problem, Verdict};
+use tidings_server::api::verdict::{Level, Problem, Verdict};
 use tidings_server::api::{consensus, ring};
 use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
@@ -321,9 +321,12 @@ async fn works(agent: &Client) -> Result<([String; 2], Verdict), Failure> {
     let log: consensus::Status = get(agent, LOG).await?;
     let store: ring::Status = get(agent, RING).await?;
     let verdict: Verdict = get(agent, VERDICT).await?;
-    // Only further deployments can end the exposure of a token, so it must not fail them.
-    let is_obstacle =
-        |problem: &&Problem| problem.name != "enrol_token_exposed" && !problem.is_of_applications();
+    // Only further deployments end the exposure of a token, or the first step towards rechecks.
+    let is_under_way = |problem: &Problem| {
+        problem.name == "enrol_token_exposed"
+            || problem.name == "acl_recheck_missing" && problem.level == Level::Warning
+    };
+    let is_obstacle = |problem: &&Problem| !is_under_way(problem) && !problem.is_of_applications();
     if let Some(worst) = verdict.widest().problems.iter().find(is_obstacle) {
         return Err(Failure::Failed(plain(&worst.what)));
     }

@@ -18,6 +18,7 @@ use tidings_server::acl::Acl;
 
 use super::audited::Audited;
 use super::budget::{Budget, without_blocking};
+use super::publication::JOIN_WAIT;
 use super::traffic::RouteTraffic;
 use super::{ApiError, App, Caller, Routes, error, guard, pass, staleness, strangers, work};
 
@@ -129,6 +130,10 @@ impl Pipeline {
             head.extensions.insert(from);
         }
         let app = &*self.app;
+        if is_local_change(&head) && !app.has_joined() {
+            // The join brings the ACLs. Without it, services must still register while hosts start.
+            let _ = Box::pin(app.node.joined_within(JOIN_WAIT)).await;
+        }
         let acl = app.acl();
         let mut caller = guard::identify(app, acl, &head).await;
         work::note_token(caller.token().filter(|_| caller.has_token()));
@@ -263,6 +268,13 @@ impl Pipeline {
         let (acl, caller) = (Arc::clone(acl), caller.clone());
         pass::cut_off(response, async move { acl.changed(caller.token(), caller.rights()).await })
     }
+}
+
+/// Whether a request changes what this agent says of itself, which works before it has joined.
+fn is_local_change(head: &Parts) -> bool {
+    const ROUTES: [&str; 4] =
+        ["/v1/agent/service/", "/v1/agent/check/", "/v1/agent/maintenance", "/v1/tidings/tags"];
+    !head.method.is_safe() && ROUTES.iter().any(|route| head.uri.path().starts_with(route))
 }
 
 async fn acls_begin(app: &App) {

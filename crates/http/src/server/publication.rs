@@ -11,7 +11,7 @@ use super::{ApiError, App};
 
 /// How long a request waits until a change is published. The agent keeps trying afterwards.
 pub(crate) const CHANGE_WAIT: Duration = Duration::from_secs(8);
-/// How long it waits if the agent has not joined its cluster yet.
+/// How long a request waits for the agent to join its cluster.
 pub(crate) const JOIN_WAIT: Duration = Duration::from_secs(3);
 /// A report that is not published by then may be waiting for the changes of other services.
 const REPORT_WAIT: Duration = Duration::from_millis(10);
@@ -20,12 +20,12 @@ pub(crate) const STALLED: &str = "the write takes too long";
 /// Waits until other nodes can see the change of a service or the node. An agent that has not joined
 /// yet has no peers, and services must be able to register while their host starts.
 pub(crate) async fn published(app: &App, service: Option<&str>) -> Result<(), ApiError> {
-    let has_joined = app.node.query(|view, _| view.synced()).await?;
-    let wait = if has_joined { CHANGE_WAIT } else { JOIN_WAIT };
-    let why = match timeout(wait, app.node.services().published(service)).await {
+    if !app.node.query(|view, _| view.synced()).await? {
+        return Ok(());
+    }
+    let why = match timeout(CHANGE_WAIT, app.node.services().published(service)).await {
         Ok(Ok(())) => return Ok(()),
         Ok(Err(Error::Stopped)) => return Err(Error::Stopped.into()),
-        _ if !has_joined => return Ok(()),
         Ok(Err(error)) => error.to_string(),
         Err(_) => STALLED.to_owned(),
     };

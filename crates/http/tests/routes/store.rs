@@ -47,6 +47,7 @@ impl Cluster {
 
     fn start(&self, name: &str) -> Agent {
         let (data, seed) = (self.path(name), &self.agent().gossip);
+        std::fs::create_dir_all(&data).unwrap(); // for its tags: only the node's disk is in memory
         Agent::start(name, &["--store", "--data-dir", &data, "--join", seed])
     }
 

@@ -38,7 +38,8 @@ pub(super) async fn begin(
         Ok(remembered) => follower.remembered = remembered,
         Err(error) => {
             tracing::warn!(
-                "acl: {FILE}: {error}: denying by default until the policy is announced"
+                "acl: {FILE}: {error}: denying by default until the policy is announced; if the \
+                 cluster has no ACLs, delete that file from the data directory and restart"
             );
             follower.has_records = true;
         }

@@ -47,7 +47,8 @@ pub struct Agent {
     /// Require a client certificate on both TLS ports; needs --tls-ca-file.
     #[arg(long)]
     pub tls_verify_clients: bool,
-    /// deny or allow: turns ACLs on, and decides requests that no rule matches [default: off].
+    /// deny or allow: turns ACLs on, and decides requests that no rule matches; off: applies none
+    /// [default: as the administrators announce].
     #[arg(long, value_name = "POLICY")]
     pub acl_default_policy: Option<String>,
     /// send: forward the clients' tokens to voters and replicas; require: also check them there
@@ -78,7 +79,8 @@ pub struct Agent {
     /// A node to join through, retried forever; may be repeated.
     #[arg(long, value_name = "HOST:PORT")]
     pub join: Vec<String>,
-    /// Without data, start a cluster only if more than half of the nodes in --join answer.
+    /// Without data, start a cluster only if more than half of the nodes in --join answer. This is
+    /// the default.
     #[arg(long)]
     pub seed_majority: bool,
     /// Set of defaults: local, lan or wan [default: lan].

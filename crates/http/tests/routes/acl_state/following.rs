@@ -31,6 +31,18 @@ fn announcer(seed: &Agent, name: &str, release: &str, tag: Option<&str>) -> tidi
 }
 
 #[test]
+fn a_registration_that_arrives_just_before_the_join_needs_a_token() {
+    let a = administrator("a", "deny", &[]);
+    a.pause();
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    let early = b.begin("PUT", "/v1/agent/service/register", br#"{"Name": "payments"}"#);
+    sleep(Duration::from_secs(1));
+
+    a.network().resume("a");
+    assert_eq!(early.answer().status, 403);
+}
+
+#[test]
 fn without_acls_in_the_cluster_nothing_is_announced_or_refused() {
     let file = private_file(&format!("management {MANAGEMENT}\n"));
     let a = Agent::start("a", &["--http-tokens", file.path().to_str().unwrap()]);
