@@ -325,7 +325,7 @@ pub const AGGREGATE_PEERS_MAX: usize = 1024;
 
 /// How long a leaving node tries to hand its data over without progress. It then leaves all the same.
 pub const HANDOVER_MAX: Duration = Duration::from_secs(4);
-/// The same while it makes progress. Docker kills a container ten seconds after SIGTERM.
+/// The same while a member answers. Docker kills a container ten seconds after SIGTERM.
 pub(crate) const HANDOVER_WITH_PROGRESS_MAX: Duration = Duration::from_secs(8);
 /// Bytes of local writes that no other member has confirmed, on the slowest link and on the fastest.
 /// Further writers wait.

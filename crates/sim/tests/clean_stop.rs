@@ -98,6 +98,19 @@ fn a_handover_goes_on_while_it_makes_progress() {
 }
 
 #[test]
+fn a_handover_turns_from_a_slow_member_to_one_that_has_everything() {
+    for seed in seeds(sized(8, 24, 200)) {
+        let mut world = cluster(seed, 3, &Config::lan());
+        world.net.narrow.limit(2, 125_000);
+        (0..60).for_each(|number| write(&mut world, &value("kv", number, 100_000)));
+
+        assert_eq!(await_copies(&mut world), Ok(Reply::Done), "seed {seed}");
+        assert!(world.view(2).entry_counts().0 < 30, "seed {seed}");
+        assert_eq!(run(&mut world, Command::Leave), Ok(Reply::Done), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_byte_budget_makes_writers_wait() {
     let mut world = cluster(1, 3, &Config { bytes_per_second: 20_000, ..Config::lan() });
     let mut accepted = 0;

@@ -262,7 +262,7 @@ impl fmt::Display for JoinFailure {
             JoinFailure::Unresolved => "its name does not resolve",
             JoinFailure::Refused => "connection refused",
             JoinFailure::Timeout => "no answer in time",
-            JoinFailure::Broken => "the connection broke: expected a member's gossip address",
+            JoinFailure::Broken => "the host is unreachable, or the connection broke: expected a member's gossip address",
             JoinFailure::NoSharedKey => {
                 "no key in common: use the same `keyring` and `cluster` as the other members"
             }
@@ -417,7 +417,11 @@ pub(super) fn put_attempt(
 }
 
 fn put_overloaded(f: &mut fmt::Formatter<'_>, waiting: usize, pause: Duration) -> fmt::Result {
-    write!(f, "overloaded: {waiting} updates wait to be sent, try again after {pause:?}")
+    write!(
+        f,
+        "overloaded: {waiting} updates have reached no other member, try again after {pause:?}; if \
+         this lasts, the status says why"
+    )
 }
 
 fn put_no_seed(f: &mut fmt::Formatter<'_>, seed: Attempt) -> fmt::Result {

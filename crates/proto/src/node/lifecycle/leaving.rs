@@ -22,7 +22,7 @@ use crate::wire::frame::{Frames, kind};
 /// The pause before the successor is asked again.
 const AGAIN: Duration = Duration::from_millis(50);
 const SILENT_AFTER: Duration = Duration::from_secs(1);
-/// The time in which a successor that lacks events must take a quarter of what it lacks.
+/// A successor is slow if it does not take a quarter of what it lacks in this time.
 const PROGRESS_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +45,15 @@ pub(crate) struct Leaving {
     /// The number of entries and events that the successor lacked when it last answered. `None` if
     /// it was not asked yet.
     lacking: Option<usize>,
+    rival: Rival,
+}
+
+/// Another member, which may have all that a slow or full successor lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rival {
+    None,
+    Wanted,
+    Asked(NodeId),
 }
 
 impl Leaving {
@@ -61,26 +70,32 @@ impl Leaving {
         self.progress = None;
     }
 
-    /// The handover goes on while the successor lacks less and less.
+    /// The handover goes on while a successor answers. Large values arrive side by side, so it can
+    /// lack the same number for seconds.
     fn on_answer(&mut self, lacking: usize, now: Time) {
-        if self.lacking.replace(lacking).is_some_and(|before| lacking < before) {
-            let latest = self.began + HANDOVER_WITH_PROGRESS_MAX;
-            self.deadline = self.deadline.max(latest.min(now + HANDOVER_MAX));
-        }
+        self.lacking = Some(lacking);
+        let latest = self.began + HANDOVER_WITH_PROGRESS_MAX;
+        self.deadline = self.deadline.max(latest.min(now + HANDOVER_MAX));
     }
 
     fn dismiss_successor(&mut self) {
         self.dismissed = self.successor.take();
     }
 
-    /// Senders go on without a straggler, so it may lack events that all others have. A successor
-    /// that advances is kept, because a second one would share this node's link with it.
-    fn judge_progress(&mut self, lacking: usize, now: Time) {
+    /// Senders go on without a straggler, so it may lack events that all others have. For keys, a
+    /// successor is kept unless another lacks fewer, because both would share this node's link.
+    fn judge_progress(&mut self, lacking: usize, events: usize, now: Time) {
         let (since, before) = *self.progress.get_or_insert((now, lacking));
-        if 4 * lacking <= 3 * before {
-            self.progress = Some((now, lacking));
-        } else if now.since(since) >= PROGRESS_WITHIN {
-            self.dismiss_successor();
+        let is_slow = 4 * lacking > 3 * before;
+        if is_slow && now.since(since) < PROGRESS_WITHIN {
+            return;
+        }
+
+        self.progress = Some((now, lacking));
+        match (is_slow, events) {
+            (false, _) => {}
+            (true, 0) => self.rival = Rival::Wanted,
+            (true, _) => self.dismiss_successor(),
         }
     }
 }
@@ -106,6 +121,7 @@ impl LifecycleCx<'_> {
             dismissed: None,
             progress: None,
             lacking: None,
+            rival: Rival::None,
         });
         self.prepare_farewell();
     }
@@ -144,20 +160,33 @@ impl LifecycleCx<'_> {
             leaving.progress = None;
             leaving.successor = Some(self.gossip.choose(&successors));
         }
-        if let Some(slot) = leaving.successor.and_then(|id| self.swim.table().find(id)) {
-            let start = self.env.begin();
-            self.replica.vectors().put_as(kind::VECTOR_REQUEST, &mut self.env.out.bytes);
-            self.replica.put_epoch(&mut self.env.out.bytes);
-            let asked = PendingRequest {
-                ask: RequestKind::Handover,
-                peer: leaving.successor,
-                addr: self.swim.table().addr(slot),
-            };
-            if self.gossip().ask(start, asked, SILENT_AFTER).is_none() {
-                leaving.ask_at = now + AGAIN;
+        successors.retain(|&id| Some(id) != leaving.successor);
+        leaving.rival = match leaving.rival {
+            Rival::Wanted if !successors.is_empty() => {
+                Rival::Asked(self.gossip.choose(&successors))
             }
-        }
+            _ => Rival::None,
+        };
+        self.ask_what_it_lacks(&mut leaving);
         self.lifecycle.leaving = Some(leaving);
+    }
+
+    /// A member fetches what this node's vectors show, so only the successor sees them.
+    fn ask_what_it_lacks(&mut self, leaving: &mut Leaving) {
+        let (peer, shown) = match leaving.rival {
+            Rival::Asked(id) => (Some(id), Vectors { entries: Pairs::new(), events: Pairs::new() }),
+            Rival::None | Rival::Wanted => (leaving.successor, self.replica.vectors()),
+        };
+        let Some(slot) = peer.and_then(|id| self.swim.table().find(id)) else { return };
+
+        let start = self.env.begin();
+        shown.put_as(kind::VECTOR_REQUEST, &mut self.env.out.bytes);
+        self.replica.put_epoch(&mut self.env.out.bytes);
+        let addr = self.swim.table().addr(slot);
+        let asked = PendingRequest { ask: RequestKind::Handover, peer, addr };
+        if self.gossip().ask(start, asked, SILENT_AFTER).is_none() {
+            leaving.ask_at = self.env.now.mono + AGAIN;
+        }
     }
 
     /// Members that can take over the data. If none is live, failed ones are tried, as they may be
@@ -184,11 +213,19 @@ impl LifecycleCx<'_> {
                 let events = self.events_to_hand_over(leaving, &theirs.events);
                 let total = held.filter(lacking).count() + waiting + events;
 
-                leaving.on_answer(total, self.env.now.mono);
-                if events > 0 {
-                    leaving.judge_progress(total, self.env.now.mono);
+                match leaving.rival {
+                    Rival::Asked(_) if Some(total) >= leaving.lacking => {}
+                    Rival::Asked(id) => {
+                        (leaving.successor, leaving.progress) = (Some(id), None);
+                        leaving.on_answer(total, self.env.now.mono);
+                    }
+                    Rival::None | Rival::Wanted => {
+                        leaving.on_answer(total, self.env.now.mono);
+                        leaving.judge_progress(total, events, self.env.now.mono);
+                    }
                 }
             }
+            _ if leaving.rival != Rival::None => {}
             _ => leaving.dismiss_successor(),
         }
         self.lifecycle.leaving = Some(leaving);
