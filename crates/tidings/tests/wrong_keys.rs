@@ -107,3 +107,14 @@ async fn a_member_goes_on_once_the_host_that_has_refused_it_is_down() {
     fleet.network.crash("n3");
     assert_eq!(count_ready(&healthy).await, 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_member_goes_on_once_an_operator_has_removed_the_one_that_refuses_it() {
+    let fleet = Fleet::after_power_cut(0, 2).await;
+    let (_odd, healthy) =
+        tokio::join!(fleet.start(0..1, Key::Wrong), fleet.start(1..2, Key::Right));
+    assert_eq!(count_ready(&healthy).await, 0);
+
+    healthy[0].force_leave("n0", false).await.unwrap();
+    assert_eq!(count_ready(&healthy).await, 1);
+}

@@ -152,6 +152,7 @@ impl LifecycleCx<'_> {
             !search.plan.has_addresses() && (search.plan.is_seed() || !search.unresolved);
 
         self.note_progress();
+        self.note_removals();
         self.decide(|plan, situation, _| plan.review_wait(situation));
         self.run_round();
         while let Some(step) = self.decide(ClusterSearch::next_step) {
@@ -188,6 +189,16 @@ impl LifecycleCx<'_> {
             search.received = received;
             search.plan.on_progress(now);
         }
+    }
+
+    fn note_removals(&mut self) {
+        let search = self.lifecycle.joins.search.as_mut().filter(|it| it.plan.has_rejections());
+        let Some(search) = search else { return };
+
+        let table = self.swim.table();
+        let live = table.live().iter().map(|&slot| table.addr(slot));
+        let kept = BTreeSet::from_iter(self.swim.absent().map(|(facts, _)| facts.addr).chain(live));
+        search.plan.forget_rejections(|addr| !kept.contains(&addr));
     }
 
     fn run_round(&mut self) {

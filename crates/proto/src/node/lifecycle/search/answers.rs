@@ -44,6 +44,15 @@ impl ClusterSearch {
         self.on_answer(peer.addr, LastAnswer::Offer(peer.id));
     }
 
+    /// Stops counting the refusals at addresses whose members an operator has removed.
+    pub(crate) fn forget_rejections(&mut self, is_removed: impl Fn(SocketAddr) -> bool) {
+        self.rejecting.retain(|&addr, _| !self.roster.contains(addr) || !is_removed(addr));
+    }
+
+    pub(crate) fn has_rejections(&self) -> bool {
+        !self.rejecting.is_empty()
+    }
+
     /// Something has arrived that brings this node closer to its cluster.
     pub(crate) fn on_progress(&mut self, now: Time) {
         self.patience.on_progress(now);
