@@ -179,7 +179,7 @@ mod tests {
     fn tombstones_are_shown_with_what_they_wait_for() {
         let line = |count, ahead, wait_for: &[&str]| {
             let wait_for = wait_for.iter().map(|&name| name.to_owned()).collect();
-            tombstones(&Tombstones { count, ahead, wait_for })
+            tombstones(&Tombstones { count, ahead, wait_for, has_collected: false })
         };
         assert_eq!(line(0, 0, &["n5"]), "0");
         assert_eq!(line(3, 0, &["n1", "n5"]), "3, waiting for n1, n5");

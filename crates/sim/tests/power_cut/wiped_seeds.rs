@@ -71,6 +71,34 @@ fn a_wiped_seed_that_is_cut_off_with_a_part_of_the_keys_waits() {
 }
 
 #[test]
+fn new_seeds_that_a_running_member_joins_learn_of_its_failed_members() {
+    for seed in seeds(sized(12, 40, 400)) {
+        let mut world = cluster(seed, 4, BOTH[seed as usize % 2]);
+        (0..3).for_each(|host| world.crash(host));
+        world.run_for(ms(10_000));
+
+        let config = Config { durable: true, ..Config::lan() };
+        let new = ["d", "e", "f"].map(|name| world.place(name, config.clone()));
+        for host in new {
+            if seed % 2 == 1 {
+                world.certify(host, &[]);
+            }
+            world.set_join(host, &[&[0, 1, 2], &new[..]].concat());
+            world.start(host);
+        }
+        world.run_for(ms(5000 + 37 * seed));
+
+        let addrs = Vec::from_iter(new.map(|host| world.addr(host)));
+        world.command(3, Command::Join { addrs, retry: false });
+        world.run_for(ms(5000));
+        for host in new {
+            assert!(is_ready(&world, host), "seed {seed}");
+            assert_eq!(world.view(host).counts(), (4, 3, 0), "seed {seed}");
+        }
+    }
+}
+
+#[test]
 fn a_member_of_a_cluster_without_keys_starts_without_its_seeds() {
     let config = Config { durable: true, ..Config::lan() };
     let mut world = joined(4, WorldConfig::default(), 4, &config);

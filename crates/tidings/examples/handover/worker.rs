@@ -71,7 +71,6 @@ enum Intent {
 /// A tag marks the workers, because the keys of a member that has failed are hidden.
 pub(crate) fn configure(node: Builder, mut config: Config) -> Builder {
     config.split_policy = SplitPolicy::KeepMajority;
-    config.seed_majority = true;
     node.config(config).tag(WORKER_TAG, "yes")
 }
 
