@@ -171,7 +171,7 @@ fn commands_can_be_repeated_and_keep_comments() {
     let init = "init x a=127.0.0.1 b=127.0.0.2 --gateway a --pool pool";
     desk.twice(init);
     desk.edit(FILE, |text| {
-        text.replace("365", "365 # a year") + "[hosts.settings]\ndns = 'off'\n# end"
+        text.replace("= 365", "= 365 # a year") + "[hosts.settings]\ndns = 'off'\n# end"
     });
 
     desk.twice("add x c=127.0.0.3 --voter --gateway c --pool pool");
