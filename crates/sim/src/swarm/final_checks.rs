@@ -141,6 +141,7 @@ impl Run<'_> {
         let start = self.world.now();
         loop {
             self.supervise();
+            self.remove_lost_seeds();
             let world = &self.world;
             let out =
                 world.up().find(|&host| world.view(host).left() || !world.view(host).synced());

@@ -444,6 +444,25 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Follows the remedy of `too_few_seeds`, where half the seeds of a node without data are gone.
+    pub(super) fn remove_lost_seeds(&mut self) {
+        let waiting =
+            self.world.up().filter(|&host| self.world.view(host).awaited_seeds().is_some());
+        for host in Vec::from_iter(waiting) {
+            let listed = self.seeds_of(host);
+            let stays = |&seed: &usize| {
+                self.world.cluster(seed) == self.world.cluster(host) && self.will_run(seed)
+            };
+            let seeds = listed.iter().filter_map(|&addr| self.world.host_at(addr)).filter(stays);
+            let seeds = Vec::from_iter(seeds);
+
+            if 2 * seeds.len() <= listed.len() && seeds.len() < listed.len() {
+                self.world.set_join(host, &seeds);
+                self.set_seeds(host, &seeds);
+            }
+        }
+    }
+
     /// Without supervision, nobody restarts a process that has ended because it lost its name.
     fn will_run(&self, host: usize) -> bool {
         let ended = self.world.is_up(host) && self.world.view(host).left();

@@ -61,11 +61,14 @@ impl LifecycleCx<'_> {
             put_frame(response, kind::STILL_JOINING, |out| out.push(CALLS_BACK));
         }
 
-        // A join command comes from a running member. Without its list, this node would bootstrap
-        // with that member's keys, and never learn of the members that have failed.
-        let state = terms.map_or(PeerState::Synced, |terms| terms.joiner);
-        if let Some(addr) = self.swim.address_of(joiner).filter(|_| !self.swim.is_synced()) {
-            self.tell_search(|plan| plan.on_peer(Peer { id: joiner, addr }, state));
-        }
+        let Some(addr) = self.swim.address_of(joiner).filter(|_| !self.swim.is_synced()) else {
+            return;
+        };
+        self.tell_search(|plan| {
+            // A join command has no terms, and usually comes from a running member. Without its list,
+            // this node would bootstrap with its keys, and never learn of the members that have failed.
+            let assumed = plan.state_at(addr).unwrap_or(PeerState::Synced);
+            plan.on_peer(Peer { id: joiner, addr }, terms.map_or(assumed, |terms| terms.joiner));
+        });
     }
 }

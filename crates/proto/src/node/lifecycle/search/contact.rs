@@ -137,7 +137,9 @@ impl SearchContact {
     pub(super) fn is_synced(&self) -> bool {
         match self.answer {
             LastAnswer::Offer(_) => true,
-            LastAnswer::Member(admission) => admission.peer == PeerState::Synced,
+            LastAnswer::Member(MemberAdmission { peer, in_sync, .. }) => {
+                peer == PeerState::Synced && in_sync != Some(InSync::NoMemberIs)
+            }
             LastAnswer::Nothing | LastAnswer::Failure(_) => false,
         }
     }

@@ -177,6 +177,12 @@ impl ClusterSearch {
         contact.map_or(ContactOrigin::Member, |contact| contact.origin)
     }
 
+    /// What the member at this address has said of itself when it has admitted this node.
+    pub(crate) fn state_at(&self, addr: SocketAddr) -> Option<PeerState> {
+        let contact = self.contacts.iter().find(|contact| contact.addr == addr)?;
+        contact.admission().map(|admission| admission.peer)
+    }
+
     pub(crate) fn wanted_of(&self, addr: SocketAddr) -> WantedAnswer {
         let contact = self.contacts.iter().find(|contact| contact.addr == addr);
         contact.map_or(WantedAnswer::Status, |contact| contact.wanted)
