@@ -55,7 +55,7 @@ fn wiped_seeds_that_have_met_only_each_other_still_wait_after_a_restart() {
 fn a_wiped_seed_that_is_cut_off_with_a_part_of_the_keys_waits() {
     let mut world = cluster(3, 3, Signatures::Off);
     for key in 0..300 {
-        world.set(1, &format!("k{key}"), noise(key, 20_000));
+        world.set(1, format!("k{key}"), noise(key, 20_000));
         world.run_for(ms(20));
     }
     world.run_for(ms(5000));
@@ -63,7 +63,7 @@ fn a_wiped_seed_that_is_cut_off_with_a_part_of_the_keys_waits() {
     world.restart(0);
 
     let held =
-        |world: &World| (0..300).filter(|key| world.get(0, &format!("k{key}")).is_some()).count();
+        |world: &World| (0..300).filter(|key| world.get(0, format!("k{key}")).is_some()).count();
     world.run_while(ms(5000), ms(1) / 10, |world| held(world) == 0);
     world.split_off([0]);
     assert!(stays_unready(&mut world, &[0]));
