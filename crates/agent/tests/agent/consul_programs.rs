@@ -42,7 +42,7 @@ fn the_default_files_of_gitlab_work() {
     let agent = Agent::start("a", &["--config", settings, "--services", services]);
     let check = eventually("the service is listed", || {
         let checks = agent.get("/v1/health/checks/postgresql?dc=gitlab_consul");
-        (checks.status == 200).then(|| checks.json()[0].take()).filter(|check| !check.is_null())
+        (checks.status == 200).then(|| checks.json().get(0).cloned())?
     });
     assert_eq!(check["Status"], "critical");
     let warnings = agent.get("/v1/tidings/status").json()["warnings"].to_string();
