@@ -203,9 +203,6 @@ soak: soak-tests soak-models soak-store soak-consensus soak-troubles soak-year #
 
 soak-tests:                 ## the full counts: 10,000 nodes, 10^6 schedules, 100 kills
 	SOAK=1 $(CARGO) test --workspace --locked -- --nocapture --test-threads 1 $$(./.ci/costly)
-	ORDERING=1 $(CARGO) test --workspace --locked --test scenarios -- $$(./.ci/costly)
-	ORDERING=linearizable $(CARGO) test --workspace --locked --test scenarios -- $$(./.ci/costly)
-	SOAK=1 ORDERING=linearizable $(CARGO) test --workspace --locked --test scenarios -- restores::
 
 fuzz:                       ## runs each fuzz target under libFuzzer for SECONDS=60; ONLY="node entry" selects some
 	./fuzz/run $(or $(SECONDS),60) $(ONLY)

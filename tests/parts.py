@@ -101,6 +101,7 @@ PARTS = [
          f"{LIBRARIES} python python-libraries ruby ruby-trixie ruby-bookworm", "[LIBRARY...]",
          on_request=True),
     Part("redis/bulk", "redis.bulk", 15, HEAVY, "valkey python python-programs", "[--slow-disks]"),
+    Part("redis/interruptions", "redis.interruptions", 40, HEAVY, "valkey"),
     Part("redis/outages", "redis.outages", 25, ORDINARY, PROGRAMS, root=True),
     Part("redis/removal", "redis.removal", 30, ORDINARY, "valkey redis-py node-redis"),
     Part("store/restoring", "store.restoring", 90, ORDINARY, "", "[CASE...]", on_disk=True),

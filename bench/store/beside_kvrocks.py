@@ -16,10 +16,8 @@ WRITES = [("`SET`", "write"), ("`SET NX`", "create"), ("`INCR`", "count")]
 def commands(plan: Plan, root: Path, stack: ExitStack) -> str:
     plan = plan._replace(keys=min(plan.keys, 100_000), round_seconds=min(plan.round_seconds, 2))
     tidings, kvrocks, valkey = Tidings(3, root, stack), Kvrocks(root, stack), Valkey(1, root, stack)
-    switched_off = Tidings(3, root, stack, name="Tidings, not linearizable")
-    switched_off.operate("ring", "commit", "--linearizable=false")
 
-    writers: list[Store] = [tidings, switched_off, kvrocks]
+    writers: list[Store] = [tidings, kvrocks]
     about_other = ""
     if program := os.environ.get("OTHER_BIN"):
         name = "Tidings, the other build"
@@ -60,7 +58,6 @@ def commands(plan: Plan, root: Path, stack: ExitStack) -> str:
 
 Tidings has three nodes and its default quorums, so each read asks two owners, and each write \
 waits for two disks.{about_other}
-The store that is not linearizable has had `ring commit --linearizable=false`.
 Kvrocks {KVROCKS_VERSION} and Valkey have one node each. Kvrocks flushes each write to its disk \
 (`rocksdb.write_options.sync yes`).
 The systems take turns, in {plan.rounds} rounds of {plan.round_seconds} s.

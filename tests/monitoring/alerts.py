@@ -50,7 +50,7 @@ ALARMS_WITHOUT_RULE = {
     *["disk_recovered", "streams_restored", "bit_rot_mended", "identity_taken", "paused"],
     *["store_no_quorum", "store_copies_missing", "redis_refused", "merge_hook"],
     *["join_command_failed", "watch_failed", "pubsub_lost", "pubsub_slow_subscriber"],
-    *["events_missed", "diverged", "slow_transaction", "large_sorted_set", "sorted_set_full"],
+    *["events_missed", "diverged", "large_sorted_set", "sorted_set_full"],
 }
 
 

@@ -120,14 +120,14 @@ class Commands:
         """A command, a transaction or a script."""
         choice, roll = self.random.choice, self.random.random()
         if roll < 0.06:
-            return self.transaction(choice("kg"))
+            return self.transaction()
         if roll < 0.09:
             # The key exists, because the watch of an absent one can fail without a change.
             key = choice(self.slot)
             changes = [[b"GET", key], [b"INCR", key], [b"SET", key, b"1"], [b"DEL", key]]
-            return [[b"SET", key, b"1"], [b"WATCH", key], choice(changes), *self.transaction("g")]
+            return [[b"SET", key, b"1"], [b"WATCH", key], choice(changes), *self.transaction()]
         if roll < 0.19:
-            return [[b"EVAL", CALL, b"1", self.slot[0], *self.on_keys("g")]]
+            return [[b"EVAL", CALL, b"1", self.slot[0], *self.on_keys()]]
         if roll < 0.27:
             script, rest = choice(SCRIPTS), [self.argument(it)[0] for it in "2ggvn"]
             digest = hashlib.sha1(script).hexdigest().encode()
@@ -141,14 +141,14 @@ class Commands:
             return [[b"DEL", key], *choice([as_set, as_hash])]
         return [self.fill(choice(self.forms))]
 
-    def transaction(self, keys: str) -> list[Command]:
-        queued = [self.on_keys(keys) for _ in range(self.random.randrange(6))]
+    def transaction(self) -> list[Command]:
+        queued = [self.on_keys() for _ in range(self.random.randrange(6))]
         return [[b"MULTI"], *queued, [b"EXEC" if self.random.random() < 0.9 else b"DISCARD"]]
 
-    def on_keys(self, keys: str) -> Command:
-        """`keys` is "k" for any, or "g" for those of one slot."""
+    def on_keys(self) -> Command:
+        """A command on keys of one slot."""
         chosen = self.random.choice([it for it in self.forms if "k" in it or "g" in it])
-        return self.fill([keys if it == "k" else it for it in chosen])
+        return self.fill(["g" if it == "k" else it for it in chosen])
 
     def fill(self, chosen: list[str]) -> Command:
         name, *letters = chosen

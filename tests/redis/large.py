@@ -54,7 +54,6 @@ def check_large_values(agent: Agent, port: int) -> None:
         compare([*CHANGES, *READS])
         assert scanned(ours) == sorted([*NAMES[3:], b"n"])
         assert len(json.loads(agent.send("GET", "/v1/tidings/store/%7Blarge%7Dhash"))) == 2998
-        assert "need ordering" in agent.attempt("ring commit --ordering=false").stderr
         agent.run("store backup large.store")
         ours.ask([[b"DEL", SET, LONG], [b"HSET", HASH, b"later", b"v"], [b"PERSIST", HASH]])
         agent.run("store restore large.store")

@@ -1,7 +1,4 @@
-"""Ordered commands stay linearizable during an upgrade.
-
-Beside a release without them, they start only after the last upgrade, and end before a downgrade.
-"""
+"""Ordered commands stay linearizable during an upgrade."""
 
 from contextlib import closing
 
@@ -29,24 +26,6 @@ class Ordering:
     def probe(self) -> list[str]:
         return self.ask_all("SET", "absent", "value", "XX")
 
-    def is_off(self) -> bool:
-        replies = self.probe()
-        return all(it.startswith("ERR") for it in replies) and "--ordering" in replies[0]
-
-    def expect_refusal(self) -> None:
-        done = self.agent.attempt("ring commit --ordering")
-        require(done.returncode and "upgrade" in done.stderr, f"beside an older agent: {done}")
-        require(self.is_off(), f"beside an older agent: {self.probe()}")
-
-    def turn_on(self) -> None:
-        require(self.is_off(), f"before the operator has asked for it: {self.probe()}")
-        self.agent.run("ring commit --ordering")
-        self.compete()
-
-    def expect_no_linearizable(self) -> None:
-        done = self.agent.attempt("ring commit --linearizable")
-        require(done.returncode and "upgrade" in done.stderr, f"beside an older agent: {done}")
-
     def is_linearizable(self) -> bool:
         return bool(self.agent.ask("GET", "/v1/tidings/ring")["linearizable"])
 
@@ -62,22 +41,13 @@ class Ordering:
             wait(f"{key} is renewed", lambda key=key: "1" in self.ask_all("EXPIRE", key, "600"))
             wait(f"{key} is whole", lambda key=key: set(self.ask_all("GET", key)) == {session})
 
-    def begin_linearizable(self) -> None:
-        require(not self.is_linearizable(), "linearizable before the operator has asked for it")
-        self.agent.run("ring commit --linearizable")
-        wait("the slots are linearizable", self.is_linearizable)
-
-    def end_linearizable(self) -> None:
-        self.agent.run("ring commit --linearizable=false")
-        require(not self.is_linearizable(), "still linearizable after the commit")
-
     def compete(self) -> None:
         wait("all agents take conditions", lambda: set(self.probe()) == {"None"})
         require(self.ask_all("SETNX", "ordered", "7") == ["1", "0", "0"], "one SETNX wins")
         require(self.ask_all("INCR", "ordered") == ["8", "9", "10"], "INCR counts")
         self.rivals = Rivals(self.entrances, 0, self.load.now)
 
-    def turn_off(self) -> None:
+    def check_history(self) -> None:
         def has_history() -> bool:
             self.rivals.raise_failures()
             return sum(it.is_answered for it in self.rivals.calls) >= 50
@@ -85,8 +55,6 @@ class Ordering:
         wait("ordered commands are answered", has_history)
         self.rivals.finish(self.entrances[0])
         require_order(self.rivals.calls)
-        self.agent.run("ring commit --ordering=false")
-        wait("all agents refuse conditions", self.is_off)
 
     def expect_results(self) -> None:
         replies = self.ask_all("INCR", "ordered")

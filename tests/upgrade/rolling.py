@@ -1,8 +1,7 @@
 """Upgrades a running cluster from the previous release, one agent at a time.
 
 It upgrades all agents but one, downgrades them, upgrades all, and restarts each, while clients compete with ordered commands.
-Its store is linearizable throughout. A second cluster begins without that, like one that has come from 0.4.
-It turns it on in the middle of its upgrade, later turns ordering off, and then downgrades an agent.
+A second cluster runs without encryption and signatures.
 
 The previous release is the commit in release/previous, which is built once into the user's cache folder, or the
 binary in PREVIOUS_BIN. Clients write keys, use the store and take turns with a lock all the time. After each step, every
@@ -23,6 +22,7 @@ from tests.upgrade.contenders import Contenders
 from tests.upgrade.documents import check_documents
 from tests.upgrade.elections import check_elections
 from tests.upgrade.issuers import check_issuers
+from tests.upgrade.migration import check_migration
 from tests.upgrade.ordering import Ordering
 from tests.upgrade.power import check_power_cuts
 from tests.upgrade.sites import check_sites
@@ -223,25 +223,10 @@ def run(name, previous, flags, rounds):
 
 
 def plans(previous):
-    """The rounds of both clusters. PREVIOUS_BIN may name a release without ordering or linearizable slots."""
-    downgrade = (previous, 1, Ordering.expect_results)
-    flags = subprocess.check_output([previous, "ring", "commit", "--help"])
-    if b"--linearizable" in flags:
-        stays = Ordering.expect_linearizable
-        signed = [(previous, 0, Ordering.compete), (TIDINGS, 2, stays), (previous, 2, stays), (TIDINGS, 3, stays), (TIDINGS, 3, stays, Ordering.turn_off)]
-        begin = (previous, 0, Ordering.end_linearizable, Ordering.compete)
-        upgrade = (TIDINGS, 3, stays, Ordering.end_linearizable, Ordering.turn_off)
-        return signed, [begin, (TIDINGS, 1, Ordering.begin_linearizable), upgrade, downgrade]
-
-    if b"--ordering" in flags:
-        begin = (previous, 0, Ordering.compete)
-        mixed = (TIDINGS, 2, Ordering.expect_no_linearizable)
-        upgrade = (TIDINGS, 3, Ordering.begin_linearizable)
-        signed = [begin, mixed, (previous, 2), upgrade, (TIDINGS, 3, Ordering.turn_off)]
-        return signed, [begin, upgrade, (TIDINGS, 1, Ordering.end_linearizable, Ordering.turn_off), downgrade]
-
-    signed = [(TIDINGS, 2, Ordering.expect_refusal), (previous, 2), (TIDINGS, 3, Ordering.turn_on), (TIDINGS, 3, Ordering.turn_off)]
-    return signed, [(TIDINGS, 3, Ordering.turn_on, Ordering.turn_off), downgrade]
+    """The rounds of both clusters."""
+    begin, stays, end = (previous, 0, Ordering.compete), Ordering.expect_linearizable, Ordering.check_history
+    signed = [begin, (TIDINGS, 2, stays), (previous, 2, stays), (TIDINGS, 3, stays), (TIDINGS, 3, stays, end)]
+    return signed, [begin, (TIDINGS, 3, stays, end), (previous, 1, Ordering.expect_results)]
 
 
 def main():
@@ -251,6 +236,7 @@ def main():
     check_documents(previous, UNREADABLE, DAMAGE)
     check_elections(previous)
     check_issuers(previous)
+    check_migration(previous)
     check_power_cuts(previous)
     check_sites(previous, UNREADABLE, DAMAGE)
     with tempfile.TemporaryDirectory() as directory:

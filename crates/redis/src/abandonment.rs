@@ -2,7 +2,8 @@
 //!
 //! A client that times out closes its connection, opens another, and goes on writing. Its old commands
 //! must not overwrite those writes. But `nc` closes its side at once, and still wants its replies.
-//! So a closed connection is *abandoned* only if it has waited half a second for one reply.
+//! So a closed connection is *abandoned* only if it has waited half a second for one reply,
+//! or if it refuses replies after half a second in all.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::errors::{ABANDONED, Outcome};
 use super::turns;
 
 /// Half the shortest default timeout of common clients, which is that of Rails.
-const PATIENCE: Duration = Duration::from_millis(500);
+pub(super) const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The connection and its pipeline each have a clone.
 #[derive(Clone)]

@@ -21,7 +21,7 @@ use super::errors::{self, Cause, Code, Failure, Outcome, over_limit, plain};
 use super::excerpts::Want;
 use super::jobs::{Job, Ran};
 use super::keys;
-use super::session::Server;
+use super::session::{Server, Session};
 use super::shape::check_values;
 use super::window::transacted;
 
@@ -83,12 +83,8 @@ pub(super) async fn commit(server: &Arc<Server>, batch: &[Arc<Queued>]) -> Outco
     // Without a slot, the declared keys are no guide to those that a script will use.
     let names = names.filter(|_| matches!(batch[0].reach, Reach::Slot(_)));
     let wants = names.map(|name| (name, Want::default())).collect();
-    let setting = Setting {
-        reach: batch[0].reach,
-        is_linearizable: server.ring.current().is_some_and(|ring| ring.is_linearizable()),
-        clock: keys::now(),
-        deadline: batch[0].since + PATIENCE,
-    };
+    let setting =
+        Setting { reach: batch[0].reach, clock: keys::now(), deadline: batch[0].since + PATIENCE };
 
     let mut attempts = Attempts {
         server,
@@ -300,6 +296,10 @@ impl Attempts<'_> {
 }
 
 impl Caller {
+    pub(super) fn of(session: &Session) -> Caller {
+        Caller { login: session.login.clone(), level: session.level }
+    }
+
     /// The transaction is under way when this returns.
     pub(super) fn send(
         &self,
@@ -341,6 +341,13 @@ fn rehearse(
             if drafts.are_late() {
                 return Ok(all);
             }
+        }
+
+        // The other commands of a transaction must not run without a script that was refused.
+        let refusal =
+            ran.replies.iter().find_map(|it| it.as_ref().err().filter(|it| it.is_refusal()));
+        if let Some(why) = refusal.filter(|_| queued.job.parts.len() > 1) {
+            return Err(errors::discarded(why.clone()));
         }
 
         let mut share = server.budget.share();

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Once};
 use std::task::{Context, Poll};
@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use tidings_server::connections::Activity;
 use tidings_server::tls::Stream;
-use tidings_store::limits::{STRING_BYTES_MAX, VALUE_BYTES_MAX};
-use tidings_store::ring::LINEARIZABLE_OFF;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tidings_store::limits::STRING_BYTES_MAX;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
 use tokio::time::{sleep, timeout};
 
 use super::abandonment::Abandonment;
@@ -25,7 +24,7 @@ use super::session::{Server, Session};
 use super::turns;
 
 const LIMITS: Limits =
-    Limits { arguments: 65_536, argument_bytes: VALUE_BYTES_MAX, request_bytes: 8 << 20 };
+    Limits { arguments: 65_536, argument_bytes: STRING_BYTES_MAX, request_bytes: 8 << 20 };
 /// While the budget is spent.
 const TIGHT_LIMITS: Limits = Limits { request_bytes: FREE_BYTES, ..LIMITS };
 /// Enough for `AUTH` and `HELLO`.
@@ -46,14 +45,14 @@ const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
 
 /// Reads ahead while the pipeline waits.
 struct Lookout<'a> {
-    stream: &'a mut Stream,
+    stream: &'a mut ReadHalf<Stream>,
     requests: &'a mut Requests,
     server: &'a Server,
     abandonment: &'a Abandonment,
 }
 
 struct Connection {
-    stream: Stream,
+    stream: ReadHalf<Stream>,
     requests: Requests,
     pipeline: Pipeline,
     share: Share,
@@ -62,7 +61,7 @@ struct Connection {
     shared: (Arc<Server>, Abandonment),
 }
 
-pub(super) async fn serve(stream: Stream, pipeline: Pipeline, activity: Arc<Activity>) {
+pub(super) async fn serve(stream: ReadHalf<Stream>, pipeline: Pipeline, activity: Arc<Activity>) {
     let share = pipeline.session.server.budget.share();
     let requests = Requests::default();
     let shared = (pipeline.session.server.clone(), pipeline.session.abandonment.clone());
@@ -92,8 +91,7 @@ impl Connection {
     /// Runs requests until their replies are worth a write. Returns whether all have run.
     async fn run_batch(&mut self) -> io::Result<bool> {
         let enough = if self.is_full() { 0 } else { self.unread_bytes() + FREE_BYTES };
-        let ring = self.pipeline.session.server.ring.current();
-        let is_linearizable = ring.is_some_and(|ring| ring.is_linearizable());
+        self.pipeline.output.began = turns::step_began();
 
         let mut needs_input = false;
         while !needs_input && !self.pipeline.session.has_ended && self.unread_bytes() < enough {
@@ -104,9 +102,6 @@ impl Connection {
             let limits = match (has_access, is_tight) {
                 (false, _) => LIMITS_WITHOUT_TOKEN,
                 (true, true) => TIGHT_LIMITS,
-                (true, false) if is_linearizable => {
-                    Limits { argument_bytes: STRING_BYTES_MAX, ..LIMITS }
-                }
                 (true, false) => LIMITS,
             };
             let request = self.requests.next(limits);
@@ -125,11 +120,7 @@ impl Connection {
                     let text = format!("{text}, while other clients hold much memory");
                     self.pipeline.refuse(&Code::Oom.because(text)).await;
                 }
-                Some(Request::TooLarge(text)) => {
-                    let why =
-                        if is_linearizable { text } else { format!("{text}; {LINEARIZABLE_OFF}") };
-                    self.pipeline.refuse(&over_limit(why)).await;
-                }
+                Some(Request::TooLarge(text)) => self.pipeline.refuse(&over_limit(text)).await,
                 Some(Request::Malformed(why)) => {
                     self.pipeline
                         .refuse(&Code::Err.because(format!("Protocol error: {why}")))
@@ -170,23 +161,8 @@ impl Connection {
         subscriber.check(&session.identity)
     }
 
-    /// Writes what the stream takes at once, and returns whether it took anything.
     fn write(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
-        let unsent = self.pipeline.replies.unsent();
-        let mut has_moved = false;
-        if !unsent.is_empty()
-            && let Poll::Ready(bytes) = Pin::new(&mut self.stream).poll_write(cx, unsent)?
-        {
-            if bytes == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
-            }
-            self.pipeline.replies.note_sent(bytes);
-            self.pipeline.session.server.counts.sent_bytes.add(bytes);
-            has_moved = true;
-        }
-        // TLS keeps what the socket has not taken. If some is left, `wait` calls this again.
-        _ = Pin::new(&mut self.stream).poll_flush(cx)?;
-        Ok(has_moved)
+        self.pipeline.output.write(cx, &mut self.pipeline.replies)
     }
 
     /// Reads what has arrived, and returns whether that was anything, or the end.
@@ -236,7 +212,7 @@ impl Connection {
     }
 
     async fn close(&mut self) -> io::Result<()> {
-        timeout(STALL, self.stream.shutdown()).await??;
+        timeout(STALL, self.pipeline.output.stream.shutdown()).await??;
         timeout(LINGER, tokio::io::copy(&mut self.stream, &mut tokio::io::sink())).await??;
         Ok(())
     }

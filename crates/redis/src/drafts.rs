@@ -43,7 +43,6 @@ pub(super) struct Drafts {
 #[cfg_attr(not(feature = "scripts"), allow(dead_code))]
 pub(super) struct Setting {
     pub(super) reach: Reach,
-    pub(super) is_linearizable: bool,
     /// The time that scripts see.
     pub(super) clock: Duration,
     pub(super) deadline: Instant,
@@ -55,8 +54,6 @@ pub(super) enum Reach {
     Slot(u16),
     /// It declares none, or keys of several slots, so the first that it uses decides.
     FirstSlot,
-    /// It declares none, and runs after the other commands of its transaction.
-    Nothing,
 }
 
 #[derive(Clone)]
@@ -112,10 +109,7 @@ impl Drafts {
             entry.as_ref().and_then(|entry| entry.deadline_ms?.checked_sub(entry.left_ms?));
         let wall_ms = seen_ms.unwrap_or(self.setting.clock.as_millis() as u64);
 
-        let mut draft = Draft::of(entry.as_ref(), wall_ms);
-        if self.setting.is_linearizable {
-            draft.allow_long_strings();
-        }
+        let draft = Draft::of(entry.as_ref(), wall_ms);
         self.keys.insert(name, Drafted { draft, partial, is_written: false, wall_ms, given: None });
     }
 

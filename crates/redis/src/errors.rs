@@ -49,8 +49,6 @@ pub(super) enum Cause {
     Unsupported,
     /// The value does not suit the command.
     Value(EditError),
-    /// The ring or the level of the connection has no ordering.
-    NoOrder,
     Other,
 }
 
@@ -118,9 +116,15 @@ impl Failure {
         self.effect == Effect::Possible
     }
 
+    /// Whether Redis would not have failed, so that no program expects it.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self.cause, Cause::Limit | Cause::Unsupported)
+    }
+
     /// Whether nothing has changed, and a request with less or other content may succeed.
     pub(super) fn is_due_to_content(&self) -> bool {
-        !self.may_have_written() && matches!(self.code, Code::Err | Code::NoPerm | Code::Oom)
+        !self.may_have_written()
+            && matches!(self.code, Code::Err | Code::ExecAbort | Code::NoPerm | Code::Oom)
     }
 
     /// For a command that may have had a part of its effect before this failure. The old code is
@@ -170,15 +174,15 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         match error {
             _ if is_full(&error) => Code::Oom.because(error),
-            Error::NoQuorum(_) | Error::NoRing | Error::Stopped => Code::NoReplicas.because(error),
+            Error::NoQuorum(_) | Error::NoRing | Error::OrderingOff | Error::Stopped => {
+                Code::NoReplicas.because(error)
+            }
             Error::Busy(_) => Code::TryAgain.because(error),
             Error::Denied(_) => Code::NoPerm.because(error),
             Error::Unknown(_) => Code::Uncertain.because(error),
             Error::Invalid(_) => over_limit(error),
             Error::Edit(error) => error.into(),
-            Error::OrderingOff | Error::WeakLevel => {
-                Code::Err.because(error).caused_by(Cause::NoOrder)
-            }
+            Error::WeakLevel => Code::Err.because(error),
         }
     }
 }
@@ -217,6 +221,10 @@ pub(super) const fn plain(text: &'static str) -> Failure {
 pub(super) fn over_limit(what: impl Display) -> Failure {
     let text = format!("{what} (docs/reference/redis.md#limits has the remedy)");
     Code::Err.because(text).caused_by(Cause::Limit)
+}
+
+pub(super) fn discarded(why: Failure) -> Failure {
+    Code::ExecAbort.because(format!("Transaction discarded because of: {why}"))
 }
 
 pub(super) fn arity(command: &str) -> Failure {

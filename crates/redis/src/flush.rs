@@ -16,7 +16,7 @@ use tidings_store::slot::{Partition, Position};
 use super::arguments::keyword;
 use super::errors::{self, Code, Outcome, SYNTAX};
 use super::flushing::RunningFlush;
-use super::group::{Group, Origin};
+use super::group::Group;
 use super::replies::Replies;
 use super::session::Session;
 use super::{refusals, turns};
@@ -64,7 +64,7 @@ pub(super) async fn run(
     let (read, write) = (larger(session.level.read), larger(session.level.write));
 
     // Above a majority, a transaction repairs its keys one after another, and would time out.
-    let has_transactions = ring.has_ordering() && read.is_none() && write.is_none();
+    let has_transactions = read.is_none() && write.is_none();
     let database = (!is_all).then(|| session.identity.database());
     let server = session.server.clone();
     let level = Level { read, write, is_sloppy: false };
@@ -154,12 +154,8 @@ impl Flush {
             let old = keys.iter().filter(|key| !self.running.has_deleted(key));
             let steps = VecDeque::from_iter(old.map(|key| (key.clone(), Operation::Delete.into())));
             if !steps.is_empty() {
-                groups.push(Group::start_at(
-                    session,
-                    self.running.level,
-                    Origin::OneCommand,
-                    steps,
-                ));
+                let commands = [steps.len()].into();
+                groups.push(Group::start(session, self.running.level, steps, commands));
             }
         }
 

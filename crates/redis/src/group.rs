@@ -1,4 +1,4 @@
-//! Sends several steps of one partition as one transaction, or in parts if the store refuses that.
+//! Sends the commands of one partition as one transaction, or in parts if the store refuses that.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tidings::store::Pending;
-use tidings_store::io::{Command, Copies, Done, Error, Level, Operation, Refusal, Reply};
+use tidings_store::io::{Command, Copies, Done, Error, Level, Operation, Reply};
 use tidings_store::key::Key;
 use tidings_store::transaction::{Action, If, Transacted, Transaction, Verdict, Yield};
 
@@ -16,45 +16,35 @@ use super::session::Session;
 pub(super) type StepResult = Outcome<(Yield, Copies)>;
 
 pub(super) struct Group {
-    origin: Origin,
     level: Level,
     /// Those that have no result yet.
     steps: VecDeque<(Key, Action)>,
-    /// So many of them go into one request.
+    /// How many of these steps each command has.
+    commands: VecDeque<usize>,
+    /// So many commands go into one request.
     width: usize,
+    /// So many steps do, once the first command alone has proved too large.
+    steps_max: usize,
     reply: Option<Pending>,
     results: VecDeque<StepResult>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
-    /// The steps are divided only for their size, and none runs after a part that has failed.
-    OneCommand,
-    /// Each step is a command, which must not fail because of another.
-    Pipeline,
 }
 
 impl Group {
     pub(super) fn start(
         session: &Session,
-        origin: Origin,
-        steps: VecDeque<(Key, Action)>,
-    ) -> Group {
-        Group::start_at(session, session.level, origin, steps)
-    }
-
-    /// The same with this level in place of the connection's.
-    pub(super) fn start_at(
-        session: &Session,
         level: Level,
-        origin: Origin,
         steps: VecDeque<(Key, Action)>,
+        commands: VecDeque<usize>,
     ) -> Group {
-        let width = steps.len();
-        let mut group =
-            Group { origin, level, steps, width, reply: None, results: VecDeque::new() };
+        let mut group = Group::new(level, steps, commands);
         group.reply = Some(group.send(session));
         group
+    }
+
+    fn new(level: Level, steps: VecDeque<(Key, Action)>, commands: VecDeque<usize>) -> Group {
+        assert_eq!(commands.iter().sum::<usize>(), steps.len(), "each step has one command");
+        let (width, steps_max) = (commands.len(), usize::MAX);
+        Group { level, steps, commands, width, steps_max, reply: None, results: VecDeque::new() }
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -73,28 +63,32 @@ impl Group {
                 return Poll::Ready(result);
             }
 
-            self.width = self.width.min(self.steps.len());
             let pending = self.reply.take().unwrap_or_else(|| self.send(session));
             let reply = ready!(Pin::new(self.reply.insert(pending)).poll(cx));
             self.reply = None;
 
-            match reply.map(|reply| results_in(reply, self.width)) {
+            match reply.map(|reply| results_in(reply, self.part())) {
                 Ok(Some(results)) => self.results = results,
                 Ok(None) => self.fail(errors::MISFIT),
                 Err(error) => self.divide_or_fail(error),
             }
-            self.steps.drain(..self.results.len());
+            self.drop_answered();
         }
+    }
+
+    /// How many steps go into the next request.
+    fn part(&self) -> usize {
+        self.commands.iter().take(self.width).sum::<usize>().min(self.steps_max)
     }
 
     fn send(&self, session: &Session) -> Pending {
         let level = self.level;
-        if self.width == 1 {
+        if self.part() == 1 {
             let (key, action) = self.steps[0].clone();
             return session.send(command(key, action, level));
         }
 
-        let steps = self.steps.iter().take(self.width).cloned().collect();
+        let steps = self.steps.iter().take(self.part()).cloned().collect();
         session.send(Command::Transact(Arc::new(Transaction {
             steps,
             level,
@@ -102,34 +96,41 @@ impl Group {
         })))
     }
 
+    /// No command may fail because of another. A command itself is divided only for its size.
     fn divide_or_fail(&mut self, error: Error) {
         // After each of these errors, nothing has changed.
-        let may_run_apart = match &error {
-            Error::Invalid(_) | Error::Edit(_) | Error::OrderingOff | Error::WeakLevel => true,
-            Error::Denied(_) => self.origin == Origin::Pipeline,
-            other => self.origin == Origin::Pipeline && errors::is_full(other),
-        };
-
+        let is_too_large = matches!(error, Error::Invalid(_) | Error::Edit(_) | Error::WeakLevel);
+        let concerns_some = matches!(error, Error::Denied(_)) || errors::is_full(&error);
         // The order needs disks that take commits, and a lone read does not.
         let may_read_alone =
-            has_disk_failed(&error) && self.steps.iter().all(|(_, action)| !action.writes());
+            error.is_due_to_disks() && self.steps.iter().any(|(_, action)| !action.writes());
 
-        match self.origin {
-            Origin::Pipeline if may_read_alone && self.width > 1 => self.width = 1,
-            _ if may_run_apart && self.width > 1 => self.width = self.width.div_ceil(2),
+        match self.width.min(self.commands.len()) {
+            2.. if may_read_alone => self.width = 1,
+            width @ 2.. if is_too_large || concerns_some => self.width = width.div_ceil(2),
+            1 if is_too_large && self.part() > 1 => {
+                (self.width, self.steps_max) = (1, self.part().div_ceil(2));
+            }
             _ => self.fail(error.into()),
         }
     }
 
     fn fail(&mut self, failure: Failure) {
-        match self.origin {
-            Origin::Pipeline => self.results.resize(self.width, Err(failure)),
-            Origin::OneCommand => self.results.resize(self.steps.len(), Err(failure)),
+        self.results.resize(self.commands.iter().take(self.width).sum(), Err(failure));
+    }
+
+    fn drop_answered(&mut self) {
+        let mut answered = self.results.len();
+        self.steps.drain(..answered);
+        while let Some(steps) = self.commands.pop_front_if(|steps| *steps <= answered) {
+            answered -= steps;
+            self.steps_max = usize::MAX;
         }
+        self.commands.iter_mut().take(1).for_each(|steps| *steps -= answered);
     }
 }
 
-/// Whether the action also works without ordering.
+/// Whether the action also works with a sloppy or weak quorum.
 pub(super) fn is_plain(action: &Action) -> bool {
     match action {
         Action::Get | Action::Select(_) | Action::Edit(_) => true,
@@ -182,15 +183,10 @@ fn results_in(reply: Reply, steps: usize) -> Option<VecDeque<StepResult>> {
     }
 }
 
-fn has_disk_failed(error: &Error) -> bool {
-    let Error::NoQuorum(owners) = error else { return false };
-    owners.iter().any(|owner| owner.why == Refusal::Disk)
-}
-
 #[cfg(test)]
 mod tests {
     use tidings_store::Bytes;
-    use tidings_store::io::Silent;
+    use tidings_store::io::{Refusal, Silent};
 
     use super::*;
 
@@ -200,22 +196,23 @@ mod tests {
         let refused = |why| Error::NoQuorum(owners(why));
         let delete = || Action::from(Operation::Delete);
 
-        for (origin, action, error, next_width) in [
-            (Origin::Pipeline, Action::Get, refused(Refusal::Disk), Some(1)),
-            (Origin::Pipeline, Action::Get, refused(Refusal::Silent), None),
-            (Origin::Pipeline, delete(), refused(Refusal::Full), Some(2)),
-            (Origin::Pipeline, delete(), Error::Unknown(owners(Refusal::Full)), None),
-            (Origin::OneCommand, Action::Get, refused(Refusal::Disk), None),
-            (Origin::OneCommand, delete(), refused(Refusal::Full), None),
+        let too_large = || Error::Invalid("too large".into());
+
+        for (commands, action, error, next_part) in [
+            (&[1, 1, 1, 1][..], Action::Get, refused(Refusal::Disk), Some(1)),
+            (&[1, 1, 1, 1], Action::Get, refused(Refusal::Silent), None),
+            (&[1, 1, 1, 1], delete(), refused(Refusal::Full), Some(2)),
+            (&[1, 1, 1, 1], delete(), Error::Unknown(owners(Refusal::Full)), None),
+            (&[3, 1], delete(), too_large(), Some(3)),
+            (&[4], delete(), too_large(), Some(2)),
+            (&[4], Action::Get, refused(Refusal::Disk), None),
+            (&[4], delete(), refused(Refusal::Full), None),
         ] {
-            let key = Key::from(Bytes::from(&b"k"[..]));
-            let steps = vec![(key, action); 4].into();
-            let level = Level::default();
-            let mut group =
-                Group { origin, level, steps, width: 4, reply: None, results: [].into() };
+            let steps = vec![(Key::from(Bytes::from(&b"k"[..])), action); 4].into();
+            let mut group = Group::new(Level::default(), steps, commands.to_vec().into());
 
             group.divide_or_fail(error.clone());
-            assert_eq!(group.results.is_empty().then_some(group.width), next_width, "{error}");
+            assert_eq!(group.results.is_empty().then_some(group.part()), next_part, "{error}");
         }
     }
 }

@@ -16,7 +16,7 @@ use super::replies::Replies;
 use super::session::Server;
 use super::table::{Run, Spec};
 
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Job {
     pub(super) guards: Vec<(Key, Revision)>,
     pub(super) parts: Vec<Part>,
@@ -24,7 +24,6 @@ pub(super) struct Job {
     pub(super) step_bytes: usize,
 }
 
-#[derive(Clone)]
 pub(super) enum Part {
     Step(Key, Action),
     /// A move, or a script with its text.
@@ -58,12 +57,6 @@ impl Job {
     pub(super) fn add_step(&mut self, key: Key, action: Action) {
         self.step_bytes += action.bytes_with(&key);
         self.parts.push(Part::Step(key, action));
-    }
-
-    pub(super) fn append(&mut self, later: Job) {
-        self.guards.extend(later.guards);
-        self.parts.extend(later.parts);
-        self.step_bytes += later.step_bytes;
     }
 
     /// The keys that it declares.

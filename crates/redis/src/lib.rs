@@ -6,14 +6,14 @@
 //! | Part | Job |
 //! |---|---|
 //! | `service` | Starts what connections share, and serves any stream, also one in memory. |
-//! | `connection` | Reads `requests` and writes `replies`, within its `turns` and the `budget` of memory. |
+//! | `connection` | Reads `requests` and writes `replies` to its `output`, within its `turns` and the `budget` of memory. |
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
 //! | `abandonment`, `flushing` | Keep the commands of a client that has given up, and a flush, from undoing later writes. |
 //! | `group` | Sends several operations of one slot together. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
 //! | `scripts`, `texts`, `workers` | Run scripts, keep their texts, and give them threads. |
 //! | `sorted`, `ranking`, `combining` | The commands for sorted sets, and their replies. |
-//! | `slots`, `stages`, `backlog`, `jobs`, `queues` | Run transactions and scripts atomically in each slot. |
+//! | `slots`, `jobs`, `queues` | Run transactions and scripts atomically in one slot, and `batches` in several. |
 //! | `committing`, `drafts`, `excerpts` | Read what a script needs, run it on that, and commit it. |
 //! | `pubsub`, `hub` | Channels and their subscribers. |
 //! | `cluster` | The commands for the cluster and its `ports`. |
@@ -29,7 +29,7 @@
 mod abandonment;
 mod acl;
 mod arguments;
-mod backlog;
+mod batches;
 mod budget;
 mod cluster;
 mod combining;
@@ -51,6 +51,7 @@ mod key_count;
 mod keys;
 mod logins;
 mod moves;
+mod output;
 mod permission;
 mod pipeline;
 mod ports;
@@ -72,7 +73,6 @@ mod several;
 mod shape;
 mod slots;
 mod sorted;
-mod stages;
 mod table;
 mod texts;
 mod traffic;

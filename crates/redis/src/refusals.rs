@@ -88,6 +88,12 @@ impl Refusal {
         Refusal { failure: Code::CrossSlot.says(text).caused_by(Cause::Unsupported), lacking }
     }
 
+    pub(super) fn of_transaction() -> Refusal {
+        let Refusal { failure, lacking } = Refusal::of_slots("exec");
+        let other_remedy = "If the commands need not be atomic, send a pipeline without MULTI";
+        Refusal { failure: failure.with_sentence(other_remedy), lacking }
+    }
+
     /// For a command that is not in the table.
     pub(super) fn of(given: &[u8], arguments: &[Bytes]) -> Refusal {
         let known = REFUSED.iter().find_map(|(names, why)| Some((find(names, given)?, why)));

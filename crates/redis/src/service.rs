@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tidings::Node;
 use tidings::watch::Alarm;
 use tidings_server::audit::Audit;
-use tidings_server::config::redis::{RedisMode, SplitTransactions};
+use tidings_server::config::redis::RedisMode;
 use tidings_server::connections::Activity;
 use tidings_server::refused;
 use tidings_server::tls::Stream;
@@ -21,6 +21,7 @@ use super::counts::Counts;
 use super::hub::Hub;
 use super::key_count::KeyCount;
 use super::logins::Gate;
+use super::output::Output;
 use super::pipeline::Pipeline;
 use super::ports::KnownPorts;
 use super::queues::Queues;
@@ -33,7 +34,6 @@ pub struct Setup {
     pub audit: Audit,
     pub traffic: PortTraffic,
     pub mode: RedisMode,
-    pub split_transactions: SplitTransactions,
     /// How many files the connections may take.
     pub files_max: usize,
 }
@@ -42,7 +42,6 @@ pub struct Setup {
 #[derive(Clone)]
 pub struct Service {
     server: Arc<Server>,
-    queues: Queues,
     traffic: Arc<CommandTraffic>,
 }
 
@@ -56,14 +55,14 @@ pub struct Arrival {
 
 impl Service {
     pub async fn start(node: Node, setup: Setup) -> Result<Service, Box<dyn Error>> {
-        let Setup { gate, audit, traffic, mode, split_transactions, files_max } = setup;
+        let Setup { gate, audit, traffic, mode, files_max } = setup;
         let texts = Arc::default();
         let server = Arc::new(Server {
             hub: Hub::open(&node, gate.clone(), Arc::clone(&texts)).await?,
             #[cfg(feature = "scripts")]
             texts,
             workers: Workers::default(),
-            split_transactions,
+            queues: Queues::default(),
             ring: node.ring(),
             store: node.store(),
             node,
@@ -85,15 +84,16 @@ impl Service {
 
         server.store.runtime().spawn(raise_alarms(Arc::clone(&server)));
         let traffic = Arc::new(CommandTraffic::new(&traffic));
-        Ok(Service { server, queues: Queues::default(), traffic })
+        Ok(Service { server, traffic })
     }
 
     /// Returns when the connection has ended. Call this on the runtime of the store.
     pub async fn serve(self, stream: Stream, arrival: Arrival, activity: Arc<Activity>) {
         let Arrival { id, local, from } = arrival;
         let session = Session::new(self.server, id, local, from, stream.secured());
-        connection::serve(stream, Pipeline::new(session, self.queues, self.traffic), activity)
-            .await;
+        let (input, output) = tokio::io::split(stream);
+        let output = Output::new(output, &session);
+        connection::serve(input, Pipeline::new(session, output, self.traffic), activity).await;
     }
 
     pub(super) fn connections_max(&self) -> usize {

@@ -8,7 +8,7 @@ use tidings::Node;
 use tidings::store::{Pending, Ring, Store};
 use tidings::watch::Alarm;
 use tidings_server::audit::Audit;
-use tidings_server::config::redis::{RedisMode, SplitTransactions};
+use tidings_server::config::redis::RedisMode;
 use tidings_server::refused;
 use tidings_server::tls::Secured;
 use tidings_store::Bytes;
@@ -16,7 +16,7 @@ use tidings_store::access::Login;
 use tidings_store::io::{Command, Copies, Error, Level};
 use tidings_store::key::{Database, Key, RecentKeys};
 use tidings_store::limits::COPIES_MAX;
-use tidings_store::ring::{DATABASES_OFF, LINEARIZABLE_OFF};
+use tidings_store::ring::DATABASES_OFF;
 use tidings_store::slot::slot_of;
 use tokio::sync::{Notify, Semaphore};
 
@@ -31,6 +31,7 @@ use super::identity::Identity;
 use super::key_count::KeyCount;
 use super::logins::Gate;
 use super::ports::KnownPorts;
+use super::queues::Queues;
 use super::refusals::{self, Refusal};
 use super::replies::Replies;
 use super::users::DEFAULT;
@@ -47,7 +48,7 @@ pub(super) struct Server {
     pub(super) store: Store,
     pub(super) ring: Ring,
     pub(super) mode: RedisMode,
-    pub(super) split_transactions: SplitTransactions,
+    pub(super) queues: Queues,
     pub(super) workers: Workers,
     #[cfg(feature = "scripts")]
     pub(super) texts: Arc<super::texts::Texts>,
@@ -170,39 +171,19 @@ impl Session {
         name: &'static str,
         option: Option<&'static str>,
     ) -> Outcome {
-        let why = match self.server.ring.current() {
-            None => {
-                self.note_refusal(refused::Command { name, detail: option, is_probe: false });
-                return Err(Error::NoRing.into());
-            }
-            Some(ring) if !ring.has_ordering() => Error::OrderingOff.to_string(),
-            Some(ring) if self.is_weak(ring.read_layout().majority()) => {
-                format!("{}; send QUORUM STRICT", Error::WeakLevel)
-            }
-            Some(_) => return Ok(()),
-        };
+        if self.is_strict() {
+            return Ok(());
+        } else if self.server.ring.current().is_none() {
+            self.note_refusal(refused::Command { name, detail: option, is_probe: false });
+            return Err(Error::NoRing.into());
+        }
+        let why = format!("{}; send QUORUM STRICT", Error::WeakLevel);
         Err(self.noted(Refusal::lacking(name, option, &why)))
     }
 
-    /// The same for a command on sorted sets.
-    pub(super) fn require_linearizable(&self, name: &'static str) -> Outcome {
-        self.require_order(name, None)?;
-        if self.is_linearizable() {
-            Ok(())
-        } else {
-            Err(self.noted(Refusal::lacking(name, None, LINEARIZABLE_OFF)))
-        }
-    }
-
-    /// Whether the store orders all writes of this connection.
-    pub(super) fn is_linearizable(&self) -> bool {
-        let Some(ring) = self.server.ring.current() else { return false };
-        ring.is_linearizable() && !self.is_weak(ring.read_layout().majority())
-    }
-
-    fn is_weak(&self, majority: usize) -> bool {
-        let Level { read, write, is_sloppy } = self.level;
-        is_sloppy || read.into_iter().chain(write).any(|owners| owners < majority)
+    /// Whether the store orders the writes of this connection.
+    pub(super) fn is_strict(&self) -> bool {
+        self.server.ring.current().is_some_and(|ring| !self.level.is_weak(ring.read_layout()))
     }
 
     pub(super) fn noted(&self, refusal: Refusal) -> Failure {
@@ -391,7 +372,7 @@ impl Session {
         Ok(())
     }
 
-    fn copies(&self) -> Option<usize> {
+    pub(super) fn copies(&self) -> Option<usize> {
         self.server.ring.current().map(|ring| ring.read_layout().copies())
     }
 }

@@ -7,8 +7,7 @@ use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Yield};
 
 use super::budget::Budget;
-use super::errors::{self, Cause, Failure, Outcome, over_limit, shown};
-use super::group::Origin;
+use super::errors::{self, Failure, Outcome, over_limit, shown};
 use super::keys;
 use super::replies::Replies;
 use super::session::Session;
@@ -27,6 +26,16 @@ pub(super) enum Answer {
     Values(Vec<Option<Bytes>>, usize),
     Members(Combined),
     Cardinality(Combined, usize),
+}
+
+/// What the steps of a command outside a transaction have yielded so far.
+pub(super) struct Gathered {
+    answer: Answer,
+    writes: bool,
+    bytes: usize,
+    /// The first one, with its key.
+    failure: Option<(Bytes, Failure)>,
+    may_have_written: bool,
 }
 
 /// For a command that [`Run::has_steps`].
@@ -149,8 +158,8 @@ impl Answer {
     }
 }
 
-/// Outside a transaction or script. It sends one request for each linearizable slot, and otherwise
-/// one for each step.
+/// Outside a transaction or script. It sends one request for each slot, or for each step if the
+/// quorum is sloppy or weak.
 pub(super) async fn run(
     session: &mut Session,
     run: Run,
@@ -158,7 +167,7 @@ pub(super) async fn run(
     replies: &mut Replies,
 ) -> Outcome {
     let (steps, mut answer) = plan(run, arguments)?;
-    if session.is_linearizable() {
+    if session.is_strict() {
         let (sorted, places) = turns::work_on(steps.len(), move || by_slot(&steps)).await;
 
         let requests = sorted.chunk_by(|(key, _), (next, _)| slot_of(key) == slot_of(next));
@@ -183,66 +192,89 @@ fn by_slot(steps: &Steps) -> (Steps, Vec<usize>) {
 async fn gather(
     session: &mut Session,
     requests: Vec<&[(Bytes, Action)]>,
-    mut answer: Answer,
+    answer: Answer,
 ) -> Outcome<Answer> {
-    let writes = requests.iter().any(|steps| steps[0].1.writes());
+    let mut gathered = Gathered::new(answer, requests[0]);
     let mut waiting = requests.into_iter().peekable();
-    let mut window = Window::new(Origin::OneCommand);
+    let mut window = Window::new();
     let mut share = session.server.budget.share();
-    let mut failure = None;
-    let mut may_have_written = false;
 
     loop {
-        while failure.is_none()
-            && let Some(steps) = waiting.peek()
-            && window.start_together(session, steps)
+        while gathered.failure.is_none()
+            && let Some(&steps) = waiting.peek()
+            && match steps {
+                [(key, action)] => window.start(session, key, (action.clone(), key)).is_none(),
+                _ => window.start_together(session, steps, |key| key),
+            }
         {
             waiting.next();
         }
         let Some((key, result)) = window.next(session).await else { break };
 
-        let added;
-        (answer, added) = answer.with(result, &session.server.budget).await;
-        may_have_written |= added.as_ref().err().is_none_or(Failure::may_have_written);
-        match added {
-            Ok(bytes) => share.hold(bytes),
-            // No write may outlast the reply, so the others are awaited.
-            Err(why) if writes => failure = failure.or(Some((key, why))),
-            Err(why) => return Err(why),
+        gathered = gathered.with(key, result, &session.server.budget).await;
+        share.hold(gathered.bytes);
+        // No write may outlast the reply, so after a failure only those are awaited.
+        if gathered.failure.is_some() && !gathered.writes {
+            break;
         }
     }
+    gathered.end()
+}
 
-    match failure {
-        None => Ok(answer),
-        Some((key, why)) if may_have_written => {
-            let what = format!("other keys may have changed; for '{}'", shown(key));
-            Err(why.after_part(&what))
+impl Gathered {
+    pub(super) fn new(answer: Answer, steps: &[(Bytes, Action)]) -> Gathered {
+        let writes = steps[0].1.writes();
+        Gathered { answer, writes, bytes: 0, failure: None, may_have_written: false }
+    }
+
+    pub(super) async fn with(
+        mut self,
+        key: &Bytes,
+        result: Outcome<Yield>,
+        budget: &Budget,
+    ) -> Gathered {
+        self.may_have_written |=
+            self.writes && result.as_ref().err().is_none_or(Failure::may_have_written);
+        if self.failure.is_none() {
+            let added;
+            (self.answer, added) = self.answer.with(result, budget).await;
+            match added {
+                Ok(bytes) => self.bytes = bytes,
+                Err(why) => self.failure = Some((key.clone(), why)),
+            }
         }
-        Some((_, why)) => Err(why),
+        self
+    }
+
+    pub(super) fn end(self) -> Outcome<Answer> {
+        match self.failure {
+            None => Ok(self.answer),
+            Some((key, why)) if self.may_have_written => {
+                Err(why.after_part(&format!("other keys may have changed; for '{}'", shown(&key))))
+            }
+            Some((_, why)) => Err(why),
+        }
     }
 }
 
-/// Without an order it reads first, because a set or a hash has to keep its deadline.
+/// With a sloppy or weak quorum it reads first, because a set or a hash has to keep its deadline.
 pub(super) async fn getex(
     session: &mut Session,
     arguments: &[Bytes],
     replies: &mut Replies,
 ) -> Outcome {
     let (key, (action, shape)) = (&arguments[0], keys::getex(&arguments[1..])?);
-    let mut result = one(session, key, action.clone()).await;
-    if result.as_ref().is_err_and(|why| why.cause == Cause::NoOrder)
-        && let Action::Expire { lifetime, .. } = action
+    let mut result = one(session, key, Action::Get).await;
+    if let Action::Expire { lifetime, .. } = action
+        && result.as_ref().is_ok_and(|done| string_of(done).is_some())
     {
-        result = one(session, key, Action::Get).await;
-        if result.as_ref().is_ok_and(|done| string_of(done).is_some()) {
-            result = one(session, key, Operation::Expire(lifetime).into()).await.and(result);
-        }
+        result = one(session, key, Operation::Expire(lifetime).into()).await.and(result);
     }
     shape.write(&result?, &session.server.budget, replies)
 }
 
 pub(super) async fn one(session: &mut Session, key: &Bytes, action: Action) -> Outcome<Yield> {
-    let mut window = Window::new(Origin::OneCommand);
+    let mut window = Window::new();
     window.start(session, key, (action, ()));
     window.next(session).await.expect("an empty window takes any").1
 }

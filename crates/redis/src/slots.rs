@@ -1,44 +1,37 @@
-//! Divides commands into jobs of one slot each, runs these in the client's order, and makes replies
-//! of their results.
+//! Gathers commands into one job for each slot, runs these, and makes replies of their results.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use tidings::watch::Alarm;
 use tidings_store::Bytes;
 use tidings_store::key::Key;
+use tidings_store::limits::TRANSACTION_BYTES_MAX;
 use tidings_store::slot::slot_of;
 use tidings_store::transaction::Revision;
-use tokio::time::Instant;
 
 use super::arguments::only_slot;
-use super::backlog::record;
-use super::drafts::Reach;
-use super::errors::{self, Code, Failure, Outcome};
+use super::errors::{self, Code, Failure, Outcome, over_limit};
 use super::identity::{AuditedWrite, Identity};
 use super::jobs::{Ended, Job, Part, Ran};
-use super::pubsub;
-use super::queues::{Queues, Starter};
 use super::refusals::Refusal;
 use super::replies::Replies;
 use super::session::Session;
 use super::several::{self, Answer};
 use super::shape::check_values;
-use super::stages::{self, SEQUENTIAL_MAX, Stage};
 use super::table::{Run, Spec};
+use super::window::WIDTH;
+use super::{batches, pubsub, queues};
 
-/// Clients begin to time out at about twice this time.
-const SLOW: Duration = Duration::from_secs(2);
+/// So many slots of a batch are read at once, because their results can be large.
+const READS_AT_ONCE: usize = 16;
 
-/// Scripts without keys of one slot have the slot `None`.
+/// A script without keys of one slot has the slot `None`, unless other commands give it one.
 #[derive(Default)]
 pub(super) struct Slots {
-    stages: Vec<Stage>,
-    /// These scripts run last, so that they divide no slot's commands.
-    keyless: Stage,
+    jobs: BTreeMap<Option<u16>, (Job, Vec<AuditedWrite>)>,
     /// The results of each slot, in the order of its commands.
     ran: BTreeMap<Option<u16>, Ran>,
-    watched: Option<u16>,
+    /// The slot of the first key of the transaction.
+    pub(super) first: Option<u16>,
 }
 
 /// What the jobs that have ended amount to.
@@ -60,7 +53,6 @@ pub(super) enum Ticket {
 /// Runs a script or a move outside a transaction.
 pub(super) async fn run_one(
     session: &mut Session,
-    queues: &Queues,
     spec: &'static Spec,
     arguments: &[Bytes],
     replies: &mut Replies,
@@ -68,7 +60,7 @@ pub(super) async fn run_one(
     session.require_order(spec.name, None)?;
     let mut slots = Slots::default();
     let ticket = slots.add(session, &session.identity, spec, arguments, replies.is_resp3).await?;
-    slots.run(session, queues).await?;
+    slots.run(session).await?;
     slots.write(ticket, session, replies)
 }
 
@@ -87,15 +79,19 @@ pub(super) fn common<'a>(
 
 impl Slots {
     pub(super) fn guard(&mut self, key: Key, revision: Revision) {
-        self.watched = Some(slot_of(&key.bytes));
-        let mut stage = Stage::default();
-        stage.job(self.watched).0.guards.push((key, revision));
-        self.push(stage);
+        self.jobs.entry(Some(slot_of(&key.bytes))).or_default().0.guards.push((key, revision));
     }
 
     pub(super) fn are_several(&self) -> bool {
-        let mut slots = self.stages.iter().flat_map(|stage| stage.jobs.keys());
-        slots.next().is_some_and(|first| slots.any(|slot| slot != first))
+        self.jobs.len() > 1
+    }
+
+    pub(super) fn are_batch(&self) -> bool {
+        batches::is_batch(self.parts())
+    }
+
+    fn parts(&self) -> impl Iterator<Item = &Part> {
+        self.jobs.values().flat_map(|(job, _)| &job.parts)
     }
 
     /// `identity` has authorized the command, and has its database.
@@ -108,18 +104,15 @@ impl Slots {
         is_resp3: bool,
     ) -> Outcome<Ticket> {
         let audit = |key: &Bytes| identity.begin_write(key).map(|write| *write);
-        let mut stage = Stage::of(spec.name);
         if spec.run.has_steps() {
             let (steps, answer) = several::plan(spec.run, arguments)?;
             let slots = steps.into_iter().map(|(key, action)| {
-                let (job, audited) = stage.job(Some(slot_of(&key)));
+                let (job, audited) = self.jobs.entry(Some(slot_of(&key))).or_default();
                 audited.extend(action.writes().then(|| audit(&key)).flatten());
                 job.add_step(identity.key(&key), action);
                 slot_of(&key)
             });
-            let ticket = Ticket::Steps(slots.collect(), Box::new(answer));
-            self.push(stage);
-            return Ok(ticket);
+            return Ok(Ticket::Steps(slots.collect(), Box::new(answer)));
         }
 
         let slot = match spec.run {
@@ -127,8 +120,7 @@ impl Slots {
             Run::Eval { .. } => only_slot(spec.keys(arguments)),
             _ => common(session, spec.name, spec.keys(arguments))?,
         };
-        // A script without keys must not publish if a watched key has changed.
-        let slot = slot.or(self.watched);
+        let slot = slot.or(self.first);
         let arguments = match spec.run {
             #[cfg(feature = "scripts")]
             Run::Eval { by_hash, .. } => {
@@ -136,79 +128,48 @@ impl Slots {
             }
             _ => arguments.to_vec(),
         };
-        let (job, audited) = stage.job(slot);
+        let (job, audited) = self.jobs.entry(slot).or_default();
         if !matches!(spec.run, Run::Eval { may_write: false, .. }) {
             audited.extend(spec.keys(&arguments).filter_map(audit));
         }
         let identity = Box::new(identity.clone());
         job.parts.push(Part::Whole { spec, arguments, identity, is_resp3 });
-        self.push(stage);
         Ok(Ticket::Whole(slot))
     }
 
-    fn push(&mut self, stage: Stage) {
-        match self.stages.last_mut() {
-            _ if stage.jobs.contains_key(&None) => self.keyless.append(stage),
-            Some(last) if last.jobs.len() == 1 && last.jobs.keys().eq(stage.jobs.keys()) => {
-                last.append(stage);
-            }
-            _ => self.stages.push(stage),
-        }
-    }
-
     /// Returns false if a guard has failed. After a failure, no further job begins.
-    pub(super) async fn run(&mut self, session: &mut Session, queues: &Queues) -> Outcome<bool> {
-        let stages = std::mem::take(&mut self.stages);
-        let mut stages = stages::join(stages, session.server.split_transactions);
-        stages.iter().try_for_each(Stage::check_size)?;
-        let parts = stages.len();
-        stages.push(std::mem::take(&mut self.keyless));
+    pub(super) async fn run(&mut self, session: &mut Session) -> Outcome<bool> {
+        // The store would refuse such a job only after others have written.
+        let bytes = self.jobs.values().map(|(job, _)| job.step_bytes).max().unwrap_or(0);
+        if bytes > TRANSACTION_BYTES_MAX {
+            let most = TRANSACTION_BYTES_MAX;
+            return Err(over_limit(format!(
+                "a transaction of {bytes} bytes: expected at most {most}"
+            )));
+        }
 
-        // A short transaction is slow only in an outage, for which the setting is no remedy.
-        let mut alarm_due = (parts > SEQUENTIAL_MAX).then(|| Instant::now() + SLOW);
-        let count: usize = stages.iter().map(|stage| stage.all_jobs().count()).sum();
-        let keyless = if count == 1 { Reach::FirstSlot } else { Reach::Nothing };
+        let reads = self.parts().any(|part| matches!(part, Part::Step(_, it) if !it.writes()));
+        let (count, full_width) = (self.jobs.len(), if reads { READS_AT_ONCE } else { WIDTH });
         let budget = session.server.budget.clone();
-        let mut share = budget.share();
-        let mut progress = Progress::default();
+        let (mut share, mut progress) = (budget.share(), Progress::default());
 
-        for mut stage in stages {
-            if alarm_due.take_if(|due| *due <= Instant::now()).is_some() {
-                session.server.node.raise_alarm(Alarm::SlowTransaction { parts }).await;
+        while progress.failure.is_none() && !self.jobs.is_empty() {
+            if let Err(why) = session.abandonment.check().and(check_values(progress.bytes, &budget))
+            {
+                progress.failure = Some(why);
+                break;
             }
 
-            let full_width = stage.width();
-            while progress.failure.is_none() && !stage.jobs.is_empty() {
-                if let Err(why) = check_values(progress.bytes, &budget) {
-                    progress.failure = Some(why);
-                    break;
-                }
-
-                let width = if budget.is_spent() { 1 } else { full_width };
-                let mut started = Vec::new();
-                for (slot, mut backlog) in (0..width).map_while(|_| stage.jobs.pop_first()) {
-                    let reach = slot.map_or(keyless, Reach::Slot);
-                    let ended = Starter::new(session, queues).start(reach, backlog.begin());
-                    started.push((slot, backlog, ended));
-                }
-
-                for (slot, mut backlog, ended) in started {
-                    let ended = ended.await;
-                    let audited = backlog.end(&ended);
-                    if !backlog.is_empty() {
-                        stage.jobs.insert(slot, backlog);
-                    }
-
-                    if let Some(audited) = audited
-                        && let Some(mut ran) = progress.note(session, ended, audited).await
-                    {
-                        let all = self.ran.entry(slot).or_default();
-                        all.results.append(&mut ran.results);
-                        all.replies.append(&mut ran.replies);
-                    }
-                }
-                share.hold(progress.bytes);
+            let width = if budget.is_spent() { 1 } else { full_width };
+            let start = |(slot, (job, audited))| (slot, queues::start(session, slot, job), audited);
+            let started =
+                Vec::from_iter((0..width).map_while(|_| self.jobs.pop_first()).map(start));
+            for (slot, ended, audited) in started {
+                let ran = progress.note(session, ended.await, audited).await;
+                self.ran.extend(ran.map(|ran| (slot, ran)));
+                session.abandonment.note_progress();
             }
+            share.hold(progress.bytes);
         }
 
         match progress.failure {
@@ -216,7 +177,7 @@ impl Slots {
             Some(why) if count == 1 || !progress.may_have_written => Err(why),
             Some(why) => {
                 let known = progress.succeeded;
-                let what = format!("only {known} of {count} parts are known to have run");
+                let what = format!("only {known} of {count} slots are known to have run");
                 Err(why.after_part(&what))
             }
         }
@@ -224,14 +185,9 @@ impl Slots {
 
     /// Takes the job out if there is only one, for a caller that runs it beside others.
     pub(super) fn take_single(&mut self) -> Option<(u16, Job, Vec<AuditedWrite>)> {
-        if self.are_several() || !self.keyless.jobs.is_empty() {
-            return None;
-        }
-
-        let (slot, mut backlog) = self.stages.pop()?.jobs.pop_first()?;
-        let (job, audited) = backlog.pop()?;
-        assert!(self.stages.is_empty(), "the commands of one slot are one stage");
-        Some((slot?, job, audited))
+        let slot = (*self.jobs.first_key_value().filter(|_| !self.are_several())?.0)?;
+        let (job, audited) = self.jobs.remove(&Some(slot))?;
+        Some((slot, job, audited))
     }
 
     /// What [`Slots::run`] does with the result of that job.
@@ -243,7 +199,7 @@ impl Slots {
         audited: Vec<AuditedWrite>,
     ) -> Outcome {
         let mut progress = Progress::default();
-        let ran = progress.note(session, ended, vec![audited]).await;
+        let ran = progress.note(session, ended, audited).await;
         self.ran.extend(ran.map(|ran| (Some(slot), ran)));
         progress.failure.map_or(Ok(()), Err)
     }
@@ -273,17 +229,23 @@ impl Slots {
     }
 }
 
+impl Drop for Slots {
+    /// These jobs never run.
+    fn drop(&mut self) {
+        for (_, audited) in std::mem::take(&mut self.jobs).into_values() {
+            record(audited, Code::ExecAbort.word());
+        }
+    }
+}
+
 impl Progress {
-    /// Counts the jobs of one commit, publishes their messages, and returns their results.
+    /// Counts a job, publishes its messages, and returns its results.
     async fn note(
         &mut self,
         session: &mut Session,
         ended: Ended,
-        writes_by_job: Vec<Vec<AuditedWrite>>,
+        audited: Vec<AuditedWrite>,
     ) -> Option<Ran> {
-        let jobs = writes_by_job.len();
-        let audited = Vec::from_iter(writes_by_job.into_iter().flatten());
-
         let ran = match ended {
             Ok(Some(ran)) => ran,
             Ok(None) => {
@@ -309,7 +271,7 @@ impl Progress {
         }
         ran.copies.iter().for_each(|copies| session.note_owners(copies.owners));
         self.may_have_written |= ran.copies.is_some() || !ran.notes.messages.is_empty();
-        self.succeeded += jobs;
+        self.succeeded += 1;
         self.bytes += ran.bytes;
 
         for (kind, channel, payload) in &ran.notes.messages {
@@ -320,4 +282,8 @@ impl Progress {
         }
         Some(ran)
     }
+}
+
+fn record(writes: Vec<AuditedWrite>, reply: &'static str) {
+    writes.into_iter().for_each(|mut write| write.reply = Some(reply));
 }

@@ -282,10 +282,6 @@ impl Spec {
         self.permission.is_some_and(|it| it.has_category("write"))
     }
 
-    pub(super) fn is_for_sorted_sets(&self) -> bool {
-        self.name.starts_with('z')
-    }
-
     /// Those that walk through all keys, or change how the connection works, do not.
     pub(super) fn fits_transaction(&self) -> bool {
         self.run.names_key() == self.run.uses_keys()

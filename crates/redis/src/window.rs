@@ -1,7 +1,7 @@
 //! The operations that a connection has under way. They end in the order in which they began.
 //!
-//! The store orders no concurrent requests. So a linearizable slot has one request at a time, and
-//! the operations that wait for it go together in the next. Otherwise each key has one at a time.
+//! The store orders no concurrent requests. So a slot has one request at a time, and all that waits
+//! for it goes together in the next. With a sloppy or weak quorum, each key has one at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -10,24 +10,29 @@ use std::task::{Context, Poll};
 
 use tidings::store::Pending;
 use tidings_store::Bytes;
-use tidings_store::io::{Entry, Lifetime, Reply};
+use tidings_store::io::{Copies, Entry, Lifetime, Reply};
 use tidings_store::record::Selection;
 use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Transacted, Yield};
+use tokio::sync::oneshot;
 
 use super::budget::ReadsAhead;
 use super::errors::{self, Outcome};
-use super::group::{Group, Origin, StepResult, command, is_plain, yielded};
+use super::group::{Group, StepResult, command, yielded};
 use super::identity::AuditedWrite;
+use super::jobs::{Ended, Job};
+use super::queues::{self, RunningJob};
 use super::session::Session;
 
 /// A connection with so many operations under way waits for the oldest.
 pub(super) const WIDTH: usize = 64;
+/// A step with more elements or fields may need several requests, so it joins no job.
+const NAMES_IN_JOB_MAX: usize = 16;
 
 pub(super) const WHOLE: Action = Action::Select(Selection::Whole);
 
-/// A script or a transaction. It begins when it is first polled, and delivers its result by itself.
-pub(super) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+/// A script or a transaction, and where its result goes.
+pub(super) type WaitingJob = Box<(Job, oneshot::Sender<Ended>)>;
 
 /// `T` is what the caller needs to know when an operation has ended.
 pub(super) struct Window<T> {
@@ -37,40 +42,31 @@ pub(super) struct Window<T> {
     /// By slot.
     groups: BTreeMap<u16, Group>,
     /// It changes only while the window is empty.
-    order: Order,
-    origin: Origin,
-}
-
-/// What the operations have in common that keep their order.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Order {
-    Key,
-    Slot,
+    is_strict: bool,
+    /// Counts the commands with several steps.
+    last_command: u64,
 }
 
 struct Started<T> {
     key: Bytes,
     slot: u16,
+    /// The steps of a command with several have the same number.
+    command: Option<u64>,
     kind: Kind,
-    wants_whole: bool,
     state: State,
     note: T,
     audited: Option<Box<AuditedWrite>>,
     _place: Option<ReadsAhead>,
 }
 
-/// Only operations of one kind share a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+enum Kind {
     Read,
-    /// It needs the order, and counts as neither a hit nor a miss.
-    OrderedRead,
-    /// Consecutive ones begin together, because their queue keeps their order.
-    Script,
-    Transaction,
-    /// These win over earlier sloppy writes, but only in a transaction that has nothing else.
-    UnconditionalWrite,
-    OtherWrite,
+    /// It may yield only the first page of a large value.
+    WholeRead,
+    Write,
+    /// It counts as neither a hit, a miss nor a write.
+    Other,
 }
 
 enum State {
@@ -78,15 +74,19 @@ enum State {
     Alone(Pending),
     /// The group of its slot has the result.
     Grouped,
-    Unstarted(Task),
-    Running(Task),
+    Unstarted(WaitingJob),
+    Running(Pin<Box<dyn Future<Output = StepResult> + Send>>),
     Ended(StepResult),
 }
 
 impl<T> Window<T> {
-    pub(super) fn new(origin: Origin) -> Window<T> {
+    pub(super) fn new() -> Window<T> {
         let (started, groups) = (VecDeque::new(), BTreeMap::new());
-        Window { started, unsent: 0, groups, order: Order::Key, origin }
+        Window { started, unsent: 0, groups, is_strict: false, last_command: 0 }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.started.is_empty()
     }
 
     /// Gives the operation back if an earlier one has to end first. An empty window takes any.
@@ -96,28 +96,23 @@ impl<T> Window<T> {
         key: &Bytes,
         (action, note): (Action, T),
     ) -> Option<(Action, T)> {
-        if self.started.is_empty() {
-            self.order = if session.is_linearizable() { Order::Slot } else { Order::Key };
-        }
-
-        let slot = slot_of(key);
-        let is_behind = self.started.iter().any(|earlier| {
-            earlier.slot == slot && (self.order == Order::Slot || earlier.key == *key)
-        });
-        if !self.has_room(session, 1) || is_behind && self.order == Order::Key {
+        if !self.has_room(session, 1) {
             return Some((action, note));
         }
 
+        let slot = slot_of(key);
+        let is_behind = (self.started.iter())
+            .any(|earlier| earlier.slot == slot && (self.is_strict || earlier.key == *key));
         let needs_place = self.needs_place(&action);
         let place = needs_place.then(|| session.server.reads_ahead.take()).flatten();
-        if needs_place && place.is_none() {
+        if is_behind && !self.is_strict || needs_place && place.is_none() {
             return Some((action, note));
         }
 
         // A write waits until the connection does, so that the next ones can join it.
-        let mut started = Started::new(session, key, slot, &action, note, place);
-        let waits = is_behind || self.order == Order::Slot && action.writes();
-        started.state = if waits || self.may_begin(session).is_err() {
+        let mut started = Started::step(session, key, slot, &action, note, place);
+        let waits = is_behind || self.is_strict && action.writes();
+        started.state = if waits || session.abandonment.check().is_err() {
             self.unsent += 1;
             State::Unsent(action)
         } else {
@@ -127,33 +122,53 @@ impl<T> Window<T> {
         None
     }
 
-    /// The same for a task in a linearizable slot.
-    pub(super) fn start_task(
+    /// Starts steps of one command with a strict quorum. Those of each slot go in one request, so
+    /// they have to be all that it has there. Returns false if earlier ones have to end first.
+    pub(super) fn start_together<'a>(
+        &mut self,
+        session: &Session,
+        steps: &'a [(Bytes, Action)],
+        mut note: impl FnMut(&'a Bytes) -> T,
+    ) -> bool {
+        let needed = if self.needs_place(&steps[0].1) { steps.len() } else { 0 };
+        let mut places =
+            Vec::from_iter((0..needed).map_while(|_| session.server.reads_ahead.take()));
+        if !self.has_room(session, steps.len()) || places.len() < needed {
+            return false;
+        }
+
+        self.last_command += 1;
+        self.unsent += steps.len();
+        let command = (steps.len() > 1).then_some(self.last_command);
+        for (key, action) in steps {
+            let step = Started::step(session, key, slot_of(key), action, note(key), places.pop());
+            let state = State::Unsent(action.clone());
+            self.started.push_back(Started { command, state, ..step });
+        }
+        true
+    }
+
+    /// The same for a job. Gives it back if an earlier operation has to end first.
+    pub(super) fn start_job(
         &mut self,
         session: &Session,
         slot: u16,
-        kind: Kind,
-        (task, note): (Task, T),
-    ) -> Option<(Task, T)> {
+        (job, note): (WaitingJob, T),
+    ) -> Option<(WaitingJob, T)> {
         let place = session.server.reads_ahead.take();
-        let fits = self.order == Order::Slot && self.has_room(session, 1) && place.is_some();
-        if !fits && !self.started.is_empty() {
-            return Some((task, note));
+        if !(self.has_room(session, 1) && place.is_some() || self.is_empty()) {
+            return Some((job, note));
         }
 
-        self.order = Order::Slot;
         self.unsent += 1;
-        self.started.push_back(Started {
-            key: Bytes::default(),
-            slot,
-            kind,
-            wants_whole: false,
-            state: State::Unstarted(task),
-            note,
-            audited: None,
-            _place: place,
-        });
+        self.started.push_back(Started::other(slot, State::Unstarted(job), note, place));
         None
+    }
+
+    /// Keeps the turn of a command that needs no key. The window has to have room.
+    pub(super) fn reserve_turn(&mut self, note: T) {
+        let ended = State::Ended(Ok(Default::default()));
+        self.started.push_back(Started::other(u16::MAX, ended, note, None));
     }
 
     /// Waits for the oldest operation, if there is one.
@@ -162,46 +177,52 @@ impl<T> Window<T> {
         super::turns::yield_if_due().await;
         poll_fn(|cx| self.poll_oldest(cx, session)).await;
 
-        let Started { key, kind, wants_whole, state, note, audited, _place, .. } =
-            self.started.pop_front()?;
+        let Started { key, kind, state, note, audited, _place, .. } = self.started.pop_front()?;
         let State::Ended(mut result) = state else { unreachable!("it was polled until it ended") };
-        if let Ok((done, copies)) = &mut result
-            && let Some(first) = done.entry.take_if(|entry| wants_whole && entry.excerpt.is_some())
+        if let (Kind::WholeRead, Ok((done, copies))) = (kind, &mut result)
+            && let Some(first) = done.entry.take_if(|entry| entry.excerpt.is_some())
         {
             let whole = Box::pin(read_rest(session, &key, first)).await;
             result = whole.map(|entry| (Yield { entry, ..Yield::default() }, *copies));
         }
+        session.abandonment.note_progress();
 
         if let Some(mut write) = audited {
             write.reply = Some(errors::word_of(&result));
         }
+        let counts = &session.server.counts;
         match (kind, &result) {
-            (Kind::Read, Ok((done, _))) if done.entry.is_some() => {
-                session.server.counts.hits.add(1);
-            }
-            (Kind::Read, Ok(_)) => session.server.counts.misses.add(1),
-            (Kind::Read | Kind::OrderedRead | Kind::Script | Kind::Transaction, _) => {}
-            _ => session.note_write(result.as_ref().map(|(_, copies)| *copies)),
+            (Kind::Write, _) => session.note_write(result.as_ref().map(|(_, copies)| *copies)),
+            (Kind::Other, _) | (_, Err(_)) => {}
+            (_, Ok((done, _))) if done.entry.is_some() => counts.hits.add(1),
+            (_, Ok(_)) => counts.misses.add(1),
         }
         Some((note, result.map(|(done, _)| done)))
     }
 
-    /// A command that has begun goes on to its end, also without its client.
-    fn may_begin(&self, session: &Session) -> Outcome {
-        match self.origin {
-            Origin::Pipeline => session.abandonment.check(),
-            Origin::OneCommand => Ok(()),
+    pub(super) fn has_room(&mut self, session: &Session, operations: usize) -> bool {
+        if self.is_empty() {
+            self.is_strict = session.is_strict();
+            return true;
         }
+        self.started.len() + operations <= WIDTH && !session.server.budget.is_spent()
     }
 
-    fn has_room(&self, session: &Session, operations: usize) -> bool {
-        let fits = self.started.len() + operations <= WIDTH && !session.server.budget.is_spent();
-        fits || self.started.is_empty()
-    }
-
+    /// Whether its result can be large, and may have to wait for earlier ones.
     fn needs_place(&self, action: &Action) -> bool {
-        let only_writes = matches!(action, Action::Set { lifetime, gets: false, .. } if *lifetime != Lifetime::Unchanged);
-        !only_writes && !self.started.is_empty()
+        let is_short = match action {
+            Action::Set { gets: true, .. }
+            | Action::Delete { gets: true, .. }
+            | Action::Expire { gets: true, .. }
+            | Action::Get
+            | Action::Select(_)
+            | Action::Pick(_)
+            | Action::Pop { .. } => false,
+            Action::Set { lifetime, .. } if *lifetime != Lifetime::Unchanged => true,
+            // Outside the order, these yield the old value too.
+            _ => self.is_strict,
+        };
+        !is_short && !self.is_empty()
     }
 
     fn poll_oldest(&mut self, cx: &mut Context<'_>, session: &Session) -> Poll<()> {
@@ -217,10 +238,8 @@ impl<T> Window<T> {
 
     /// Lets each slot go on whose earlier operations have ended, so that a busy key stops only its own.
     fn advance(&mut self, cx: &mut Context<'_>, session: &Session) {
-        if let Err(why) = self.may_begin(session) {
-            let is_unsent =
-                |it: &&mut Started<T>| matches!(it.state, State::Unsent(_) | State::Unstarted(_));
-            for started in self.started.iter_mut().filter(is_unsent) {
+        if let Err(why) = session.abandonment.check() {
+            for started in self.started.iter_mut().filter(|started| started.waits()) {
                 started.state = State::Ended(Err(why.clone()));
             }
             self.unsent = 0;
@@ -229,17 +248,18 @@ impl<T> Window<T> {
 
         let mut busy = Vec::with_capacity(WIDTH);
         for place in 0..self.started.len() {
-            let Started { slot, kind, .. } = self.started[place];
+            let slot = self.started[place].slot;
             if busy.contains(&slot) {
                 continue;
             }
 
-            match self.started[place].state {
-                State::Unsent(_) => self.send_from(place, session),
-                State::Unstarted(_) => {
-                    self.begin_tasks(place, if kind == Kind::Script { WIDTH } else { 1 }, cx);
+            if self.started[place].waits() {
+                let has_job = (self.slot_from(place).take_while(|started| started.fits_job()))
+                    .any(|started| matches!(started.state, State::Unstarted(_)));
+                match has_job {
+                    true => self.begin_jobs(place, session),
+                    false => self.send_steps(place, session),
                 }
-                _ => {}
             }
             if self.poll_at(place, cx, session).is_pending() || self.started[place].reads_on() {
                 busy.push(slot);
@@ -253,7 +273,7 @@ impl<T> Window<T> {
             State::Ended(_) => return Poll::Ready(()),
             State::Unsent(_) | State::Unstarted(_) => Poll::Pending,
             State::Alone(reply) => Pin::new(reply).poll(cx).map(|reply| yielded(reply?)),
-            State::Running(task) => task.as_mut().poll(cx).map(|()| Ok(Default::default())),
+            State::Running(job) => job.as_mut().poll(cx),
             State::Grouped => {
                 let group = self.groups.get_mut(slot).expect("a group stays until its last result");
                 let result = group.poll_next(cx, session);
@@ -266,92 +286,89 @@ impl<T> Window<T> {
         result.map(|result| *state = State::Ended(result))
     }
 
-    /// This operation, and those of the same kind that follow it directly in its slot.
-    fn run_from(&mut self, first: usize) -> impl Iterator<Item = &mut Started<T>> {
-        let Started { slot, kind, .. } = self.started[first];
-        let of_slot = self.started.range_mut(first..).filter(move |started| started.slot == slot);
-        of_slot.take_while(move |started| started.kind == kind)
+    /// This operation, and those that follow it in its slot.
+    fn slot_from(&mut self, first: usize) -> impl Iterator<Item = &mut Started<T>> {
+        let slot = self.started[first].slot;
+        self.started.range_mut(first..).filter(move |started| started.slot == slot)
     }
 
-    fn send_from(&mut self, first: usize, session: &Session) {
-        let mut steps = VecDeque::new();
-        for started in self.run_from(first) {
-            let State::Unsent(action) = std::mem::replace(&mut started.state, State::Grouped)
-            else {
-                unreachable!("no operation is sent before an earlier one of its slot")
-            };
-            steps.push_back((session.identity.key(&started.key), action));
+    /// The owners run plain steps themselves, which is the usual case.
+    fn send_steps(&mut self, first: usize, session: &Session) {
+        let (mut steps, mut commands, mut previous) = (VecDeque::new(), VecDeque::new(), None);
+        for started in self.slot_from(first).take_while(|it| matches!(it.state, State::Unsent(_))) {
+            if let State::Unsent(action) = std::mem::replace(&mut started.state, State::Grouped) {
+                steps.push_back((session.identity.key(&started.key), action));
+            }
+            match commands.back_mut() {
+                Some(steps) if previous.is_some() && previous == started.command => *steps += 1,
+                _ => commands.push_back(1),
+            }
+            previous = started.command;
         }
 
         self.unsent -= steps.len();
         if steps.len() > 1 {
-            self.groups
-                .insert(self.started[first].slot, Group::start(session, Origin::Pipeline, steps));
+            let group = Group::start(session, session.level, steps, commands);
+            self.groups.insert(self.started[first].slot, group);
         } else if let Some((key, action)) = steps.pop_front() {
             self.started[first].state =
                 State::Alone(session.send(command(key, action, session.level)));
         }
     }
 
-    fn begin_tasks(&mut self, first: usize, most: usize, cx: &mut Context<'_>) {
-        let mut begun = 0;
-        for Started { state, .. } in self.run_from(first).take(most) {
-            let State::Unstarted(mut task) =
-                std::mem::replace(state, State::Ended(Ok(Default::default())))
-            else {
-                unreachable!("no task begins before an earlier one of its slot")
+    /// Steps beside a script or a transaction become jobs too, so that all share one commit.
+    fn begin_jobs(&mut self, first: usize, session: &Session) {
+        let count = self.slot_from(first).take_while(|it| it.fits_job()).count();
+        self.unsent -= count;
+        for Started { key, slot, state, .. } in self.slot_from(first).take(count) {
+            let begin = |job| match count {
+                1 => queues::start(session, Some(*slot), job),
+                _ => queues::enqueue(session, *slot, job),
             };
-            if task.as_mut().poll(cx).is_pending() {
-                *state = State::Running(task);
-            }
-            begun += 1;
+            *state = State::Running(match std::mem::replace(state, State::Grouped) {
+                State::Unsent(action) => {
+                    let mut job = Job::default();
+                    job.add_step(session.identity.key(key), action);
+                    Box::pin(result_of_step(begin(job), session.copies().unwrap_or(0) / 2 + 1))
+                }
+                State::Unstarted(unstarted) => {
+                    let (running, sender) = (begin(unstarted.0), unstarted.1);
+                    Box::pin(async move {
+                        _ = sender.send(running.await); // the note has the receiver
+                        Ok(Default::default())
+                    })
+                }
+                _ => unreachable!("nothing begins before an earlier operation of its slot"),
+            });
         }
-        self.unsent -= begun;
-    }
-}
-
-impl<'a> Window<&'a Bytes> {
-    /// Starts steps of one command as one request, each with its key as the note. Several have to
-    /// be all that the command has in their slot. Returns false if earlier ones have to end first.
-    pub(super) fn start_together(
-        &mut self,
-        session: &Session,
-        steps: &'a [(Bytes, Action)],
-    ) -> bool {
-        let (key, action) = &steps[0];
-        if steps.len() == 1 {
-            return self.start(session, key, (action.clone(), key)).is_none();
-        }
-        if !self.has_room(session, steps.len()) {
-            return false;
-        }
-
-        let needed = if self.needs_place(action) { steps.len() } else { 0 };
-        let mut places =
-            Vec::from_iter((0..needed).map_while(|_| session.server.reads_ahead.take()));
-        if places.len() < needed {
-            return false;
-        }
-
-        let slot = slot_of(key);
-        let mut named = VecDeque::new();
-        for (key, action) in steps {
-            self.started.push_back(Started::new(session, key, slot, action, key, places.pop()));
-            named.push_back((session.identity.key(key), action.clone()));
-        }
-        self.groups.insert(slot, Group::start(session, Origin::OneCommand, named));
-        true
     }
 }
 
 impl<T> Started<T> {
-    /// Whether it has only the first page of a large value, so that a later write has to wait.
-    fn reads_on(&self) -> bool {
-        let State::Ended(Ok((done, _))) = &self.state else { return false };
-        self.wants_whole && done.entry.as_ref().is_some_and(|entry| entry.excerpt.is_some())
+    fn waits(&self) -> bool {
+        matches!(self.state, State::Unsent(_) | State::Unstarted(_))
     }
 
-    fn new(
+    fn fits_job(&self) -> bool {
+        let State::Unsent(action) = &self.state else { return self.waits() };
+        let is_small = match action {
+            Action::Edit(edit) => edit.count() <= NAMES_IN_JOB_MAX,
+            Action::Select(Selection::Names(names)) => names.len() <= NAMES_IN_JOB_MAX,
+            Action::Select(selection) => *selection == Selection::Count,
+            _ => !matches!(action, Action::Pop { .. }),
+        };
+        is_small && self.command.is_none()
+    }
+
+    /// Whether it has only the first page of a large value, so that a later write has to wait.
+    fn reads_on(&self) -> bool {
+        let (Kind::WholeRead, State::Ended(Ok((done, _)))) = (self.kind, &self.state) else {
+            return false;
+        };
+        done.entry.as_ref().is_some_and(|entry| entry.excerpt.is_some())
+    }
+
+    fn step(
         session: &Session,
         key: &Bytes,
         slot: u16,
@@ -360,21 +377,19 @@ impl<T> Started<T> {
         place: Option<ReadsAhead>,
     ) -> Started<T> {
         let kind = match action {
+            Action::Select(Selection::Whole) => Kind::WholeRead,
             Action::Get | Action::Select(_) => Kind::Read,
-            _ if !action.writes() => Kind::OrderedRead,
-            _ if is_plain(action) => Kind::UnconditionalWrite,
-            _ => Kind::OtherWrite,
+            _ if action.writes() => Kind::Write,
+            _ => Kind::Other,
         };
-        Started {
-            key: key.clone(),
-            slot,
-            kind,
-            wants_whole: *action == WHOLE,
-            state: State::Grouped,
-            note,
-            audited: action.writes().then(|| session.identity.begin_write(key)).flatten(),
-            _place: place,
-        }
+        let audited = action.writes().then(|| session.identity.begin_write(key)).flatten();
+        let (key, state) = (key.clone(), State::Grouped);
+        Started { key, slot, command: None, kind, state, note, audited, _place: place }
+    }
+
+    fn other(slot: u16, state: State, note: T, place: Option<ReadsAhead>) -> Started<T> {
+        let (key, kind) = (Bytes::default(), Kind::Other);
+        Started { key, slot, command: None, kind, state, note, audited: None, _place: place }
     }
 }
 
@@ -383,6 +398,13 @@ pub(super) fn transacted(reply: Reply) -> Transacted {
         Reply::Transacted(transacted) => transacted,
         _ => unreachable!("a transaction gets `Reply::Transacted`"),
     }
+}
+
+/// If nothing was written, the answer rests on the read of a majority.
+async fn result_of_step(job: RunningJob, majority: usize) -> StepResult {
+    let mut ran = job.await?.ok_or(errors::MISFIT)?;
+    let copies = ran.copies.unwrap_or(Copies { owners: majority, ..Copies::default() });
+    Ok((ran.results.pop_front().ok_or(errors::MISFIT)??, copies))
 }
 
 async fn read_rest(session: &Session, key: &Bytes, first: Entry) -> Outcome<Option<Entry>> {

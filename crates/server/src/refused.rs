@@ -3,13 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 pub static REDIS: Refused = Refused(Mutex::new(BTreeMap::new()));
-/// Transactions over several slots, which have run without being atomic.
-pub static SPLIT_TRANSACTIONS: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Default)]
 pub struct Refused(Mutex<BTreeMap<Command, Tally>>);

@@ -154,7 +154,7 @@ pub enum Fault {
     IgnoresSlowDisk,
     /// An interrupted batch waits for the next command.
     NeverSettles,
-    /// A plain `SET` bypasses the order although the ring is linearizable.
+    /// A plain `SET` bypasses the order although its quorums are strict.
     SetsBypassOrder,
     /// A strict write is sent although too few of its owners are alive.
     WritesInVain,
@@ -164,8 +164,8 @@ pub enum Fault {
     TakesSendersClock,
     /// A read shows a key as expired before the order has buried it.
     ExpiresOutsideOrder,
-    /// An expired value stays until all members are up and all owners have it.
-    BuriesWithAll,
+    /// An expired value stays on the disks.
+    NeverBuries,
     /// A large batch stays pending in an idle partition.
     KeepsLargeBatch,
     /// A batch without changes drops the receipts.

@@ -7,7 +7,7 @@ pub const DATABASES: usize = 16;
 /// A longer value or edit is refused. So is an addition that makes a set or a hash longer, if that
 /// cannot be split.
 pub const VALUE_BYTES_MAX: usize = tidings_proto::limits::VALUE_BYTES_MAX;
-/// The same for a string under a linearizable ring.
+/// The same for a string.
 pub const STRING_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX;
 
 /// The same for a set or a hash that is split into pieces.

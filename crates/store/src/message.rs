@@ -28,7 +28,7 @@ pub(crate) enum Message {
         speed: Appended<Speed>,
     },
     Ring(Arc<Ring>),
-    /// A quorum has accepted this batch. It is sent only under a linearizable ring.
+    /// A quorum has accepted this batch.
     Decided {
         partition: Partition,
         rank: Rank,

@@ -220,6 +220,7 @@ async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool
             Ok(Reply::Drained)
         }
         _ if is_busy => Err(Error::Busy(Overload::Requests)),
+        _ if is_request && task.node().awaits_migration() => Err(Error::OrderingOff),
         Command::Key { key, operation, level } => {
             request::run(&task, key, operation, level, began).await.map(Reply::Done)
         }

@@ -137,7 +137,8 @@ def redis_py_lock() -> None:
 
 def redis_py_pipeline() -> None:
     a, b, c = clients = connect()
-    batch = a.pipeline().set("x", 1).incr("y").hset("z", "f", 3).expire("z", 600).get("x")
+    batch = a.pipeline(transaction=False)
+    batch.set("x", 1).incr("y").hset("z", "f", 3).expire("z", 600).get("x")
     assert batch.execute() == [True, 1, 1, True, b"1"]
     assert b.pipeline().mget("x", "y").hgetall("z").execute() == [[b"1", b"1"], {b"f": b"3"}]
 

@@ -1,11 +1,9 @@
-"""Sends 1,000 keys through calls that use MULTI, each with the defaults of its library.
+"""Sends 1,000 keys through pipelines and through the batches of caches, as the guide advises.
 
-Arguments: `default` or `plain`, a port, and the file that counts flushes, which need not exist.
-With `plain`, the calls send the same commands without MULTI. Prints the seconds and the flushes of
-each call as JSON.
+Arguments: a port, and the file that counts flushes, which need not exist. Prints the seconds and
+the flushes of each call as JSON.
 """
 
-import functools
 import json
 import struct
 import sys
@@ -14,9 +12,8 @@ from collections.abc import Callable
 from importlib import import_module as load  # mypy would not find these libraries
 from pathlib import Path
 
-MODE, PORT, DISK = sys.argv[1:]
-NAMES = [f"{MODE}-{number}" for number in range(1000)]
-FEW_PAGES = {f"few-{name}": "page" for name in NAMES[:30]}
+PORT, DISK = sys.argv[1:]
+NAMES = [f"name-{number}" for number in range(1000)]
 TTL = 300
 BACKENDS = {
     "default": "django.core.cache.backends.redis.RedisCache",
@@ -24,8 +21,6 @@ BACKENDS = {
 }
 
 redis = load("redis")
-if MODE == "plain":
-    redis.Redis.pipeline = functools.partialmethod(redis.Redis.pipeline, transaction=False)
 
 # Unlike `from_url`, this constructor makes a client that repeats a pipeline after a timeout.
 client = redis.Redis("127.0.0.1", int(PORT))
@@ -49,20 +44,16 @@ def timed(name: str, call: Callable[[], object]) -> object:
     return result
 
 
-def count() -> None:
-    pipeline = client.pipeline()
+def set_plainly(title: str, prefix: str) -> None:
+    pipeline = client.pipeline(transaction=False)
     for name in NAMES:
-        pipeline.incr(name)
-
-    replies = timed("redis-py: pipeline() with incr", pipeline.execute)
-    assert replies == [1] * len(NAMES), replies
-    counters = client.mget(NAMES)
-    assert counters == [b"1"] * len(NAMES), set(counters)
+        pipeline.set(prefix + name, 1)
+    assert timed(f"redis-py: {title}", pipeline.execute) == [True] * len(NAMES)
 
 
 def count_with_total() -> None:
-    keys = [key for name in NAMES[:500] for key in (f"hits:{name}", f"total:{MODE}")]
-    pipeline = client.pipeline()
+    keys = [key for name in NAMES[:500] for key in (f"hits:{name}", "total")]
+    pipeline = client.pipeline(transaction=False)
     for key in keys:
         pipeline.incr(key).expire(key, TTL)
 
@@ -74,12 +65,13 @@ def count_with_total() -> None:
 
 def write_with_ttl(title: str, write: str, expire: str, read: str) -> None:
     """Sends a pair of commands for each key, which takes the place of `@`."""
-    keys = [f"{title}:{name}" for name in NAMES]
+    prefix = "{" + title + "}" if "one slot" in title else title
+    keys = [f"{prefix}:{name}" for name in NAMES]
 
     def words(command: str, key: str) -> list[str]:
         return [key if word == "@" else word for word in command.split()]
 
-    pipeline = client.pipeline()
+    pipeline = client.pipeline(transaction=False)
     for key in keys:
         pipeline.execute_command(*words(write, key)).execute_command(*words(expire, key))
     replies = timed(f"redis-py: {title}", pipeline.execute)
@@ -95,7 +87,6 @@ def write_with_ttl(title: str, write: str, expire: str, read: str) -> None:
 
 def fill_cache() -> None:
     cache, pages = caches["default"], {name: f"page {name}" for name in NAMES}
-    timed("Django: set_many of 30, in sequence", lambda: cache.set_many(FEW_PAGES, TTL))
     timed("Django: set_many", lambda: cache.set_many(pages, TTL))
     assert cache.get_many(NAMES) == pages
 
@@ -110,15 +101,17 @@ def empty_cache() -> None:
     cache = caches["django-redis"]
     cache.set("other", "stays")
 
-    deleted = timed("django-redis: delete_pattern", lambda: cache.delete_pattern(f"{MODE}-*"))
+    deleted = timed("django-redis: delete_pattern", lambda: cache.delete_pattern("name-*"))
     assert deleted == len(NAMES), deleted
     assert not cache.get_many(NAMES) and cache.get("other") == "stays"
 
 
-count()
+set_plainly("set", "plain:")
+set_plainly("set, one slot", "{plain}:")
 count_with_total()
 write_with_ttl("incr and expire", "INCR @", f"EXPIRE @ {TTL}", "GET @")
 write_with_ttl("incr and expire nx", "INCR @", f"EXPIRE @ {TTL} NX", "GET @")
+write_with_ttl("incr and expire nx, one slot", "INCR @", f"EXPIRE @ {TTL} NX", "GET @")
 write_with_ttl("hset and pexpire", "HSET @ field 1", f"PEXPIRE @ {TTL}000", "HGET @ field")
 fill_cache()
 empty_cache()

@@ -106,7 +106,6 @@ impl Ports {
                 audit: app.audit.clone(),
                 traffic: app.traffic.redis.clone(),
                 mode: settings.redis_mode,
-                split_transactions: settings.redis_split_transactions,
                 files_max: self.shares.redis,
             };
             let started = tidings_redis::start(self.redis, node.clone(), setup).await;

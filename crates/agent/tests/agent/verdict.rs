@@ -119,7 +119,7 @@ fn a_renamed_voter_takes_its_new_name() {
     old.kill();
 
     let new = Agent::start("new", &flags);
-    let voter = || new.get("/v1/tidings/status").json()["consensus"]["voters"][0].take();
+    let voter = || new.get("/v1/tidings/status").json()["consensus"]["voters"][0].clone();
     eventually("it is renamed", || (voter() == "new").then_some(()));
 }
 

@@ -20,10 +20,16 @@ use crate::{block_on, plain, read_json, warn};
 const ROUTE: &str = "/v1/tidings/ring";
 
 pub(super) fn save(agent: &Client, folder: &Path) -> Result<Store, Failure> {
-    let Status { copies_wanted: copies, databases, ordering, linearizable, .. } = status(agent)?;
+    let Status { copies_wanted: copies, databases, .. } = status(agent)?;
     let path = folder.join(STORE_FILE);
     backup::save(agent, &path)?;
-    Ok(Store { file: folder::checksum(&path)?, copies, databases, ordering, linearizable })
+    Ok(Store {
+        file: folder::checksum(&path)?,
+        copies,
+        databases,
+        ordering: true,
+        linearizable: true,
+    })
 }
 
 pub(super) fn plan<'a>(
@@ -32,7 +38,7 @@ pub(super) fn plan<'a>(
     manifest: &Manifest,
     folder: &'a Path,
 ) -> Result<Vec<Step<'a>>, Failure> {
-    let Some(Store { copies, databases, ordering, linearizable, .. }) = manifest.store else {
+    let Some(Store { copies, databases, .. }) = manifest.store else {
         return Ok(Vec::new());
     };
     let write = write_keys(agent, folder);
@@ -42,13 +48,8 @@ pub(super) fn plan<'a>(
     let plan: Plan = read_json(&block_on(agent.get(&format!("{ROUTE}/plan?copies={copies}")))?)?;
     let members = Vec::from_iter(plan.members.into_iter().map(|it| it.name)).join(", ");
     let title = format!("make the ring of the store with {members}");
-    // The programs of the saved store rely on its choice. An earlier release takes no such parameter.
-    let databases = (plan.databases != databases).then(|| format!("&databases={databases}"));
-    let ordering = (plan.ordering != ordering).then(|| format!("&ordering={ordering}"));
-    let linearizable =
-        (plan.linearizable != linearizable).then(|| format!("&linearizable={linearizable}"));
-    let choices = String::from_iter([databases, ordering, linearizable].into_iter().flatten());
-    let query = format!("copies={copies}{choices}");
+    // The programs of the saved store rely on its choice.
+    let query = format!("copies={copies}&databases={databases}");
     Ok(vec![Step::new(&title, move || commit(agent, &query).map(drop)), write])
 }
 

@@ -69,14 +69,6 @@ pub(crate) struct Change {
     /// [default: as before, at first true].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     databases: Option<bool>,
-    /// Run the commands that read before they write in one agreed order. Conditional writes,
-    /// transactions and scripts need this [default: as before, at first true].
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    ordering: Option<bool>,
-    /// Order every write with strict majorities, which makes each slot linearizable. It implies
-    /// --ordering [default: as before, at first true].
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
-    linearizable: Option<bool>,
 }
 
 pub(crate) fn run(agent: &Client, command: Ring) -> Result<(), Failure> {
@@ -140,9 +132,10 @@ impl Change {
         let removed = self.remove.iter().map(|name| format!("&remove={}", segment(name)));
         let copies = self.copies.map(|copies| format!("&copies={copies}"));
         let databases = self.databases.map(|are_on| format!("&databases={are_on}"));
-        let ordering = self.ordering.map(|is_on| format!("&ordering={is_on}"));
-        let linearizable = self.linearizable.map(|is_on| format!("&linearizable={is_on}"));
-        let choices = [copies, databases, ordering, linearizable].into_iter().flatten();
-        format!("force={}{}", self.force, removed.chain(choices).collect::<String>())
+        format!(
+            "force={}{}",
+            self.force,
+            removed.chain(copies).chain(databases).collect::<String>()
+        )
     }
 }

@@ -13,11 +13,6 @@ pub(crate) fn status(status: &Status) -> String {
         false => format!(" ({copies_wanted} wanted)"),
     };
     let databases = if status.databases { "" } else { "  databases off" };
-    let ordering = match status {
-        Status { ordering: false, .. } => "  ordering off",
-        Status { linearizable: false, .. } => "  linearizable off",
-        _ => "",
-    };
     let change = status.step.as_ref().map_or("none".to_owned(), |step| {
         format!("{}, {:.0} % copied", plain(step), (100.0 * status.progress.unwrap_or(0.0)).floor())
     });
@@ -41,7 +36,7 @@ pub(crate) fn status(status: &Status) -> String {
         format!("{} offers a store, but is no member: `tidings ring commit` adds it", offer.name)
     });
     format!(
-        "ring    epoch {epoch}  {partitions} partitions  {} each{wanted}{databases}{ordering}\n\
+        "ring    epoch {epoch}  {partitions} partitions  {} each{wanted}{databases}\n\
          change  {change}\n\n{members}{}",
         counted(copies, "owner"),
         notes(status.warnings.iter().cloned().chain(offers))
@@ -74,21 +69,13 @@ pub(super) fn plan(plan: &Plan) -> String {
         Plan { moves: 0, .. } => "No partition moves.".to_owned(),
         Plan { moves, .. } => format!("{moves} of {all} copies of partitions move."),
     };
-    let ordering = match plan {
-        Plan { changes: true, ordering: false, .. } => " Ordering is off.",
-        Plan { changes: true, linearizable: false, .. } => {
-            " Ordering is on, but slots are not linearizable."
-        }
-        Plan { changes: true, epoch: 1.., moves: 0, .. } => " Slots are linearizable.",
-        _ => "",
-    };
     let next = match plan.committed {
         _ if !plan.changes => String::new(),
         Some(epoch) => format!(" Committed as epoch {epoch}."),
         None => " `tidings ring commit` with the same flags applies it.".to_owned(),
     };
     let warnings = plan.warnings.iter().map(|warning| format!("warning: {warning}"));
-    format!("{members}{}\n\n{effect}{ordering}{next}", notes(warnings))
+    format!("{members}{}\n\n{effect}{next}", notes(warnings))
 }
 
 pub(super) fn owners(all: &Owners) -> String {

@@ -112,6 +112,9 @@ pub(super) fn derive(
             inventory.state.removed.remove(&host.name);
         }
     }
+    if inventory.parallel_transactions.is_some() {
+        folder.warn("parallel_transactions in setup.toml has no effect: remove it");
+    }
     if let Some(complaint) = strays::complaint(folder, inventory)? {
         folder.warn(&complaint);
     }

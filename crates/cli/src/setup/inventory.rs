@@ -42,8 +42,8 @@ pub(super) struct Inventory {
     pub(super) days: u16,
     /// Whether the hosts get `acl_recheck`.
     pub(super) recheck: bool,
-    /// Only new folders have it, because it loosens an order on which running programs may rely.
-    pub(super) parallel_transactions: bool,
+    /// It has no effect, but existing folders state it.
+    pub(super) parallel_transactions: Option<bool>,
     pub(super) settings: Table,
     /// The rules of each.
     pub(super) redis_users: BTreeMap<String, String>,

@@ -166,9 +166,6 @@ store = {store}
     if *store {
         text += &format!("redis_tls = \"{redis}\"\nredis_users = \"/etc/tidings/redis-users\"\n");
     }
-    if *store && inventory.parallel_transactions {
-        text += "redis_split_transactions = \"parallel\"\n";
-    }
     if inventory.datacenter.is_some() || host.gateway {
         text += &format!("\n# Among other sites.\ndatacenter = \"{}\"\n", inventory.site());
     }

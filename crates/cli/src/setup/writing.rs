@@ -186,7 +186,7 @@ fn first_lines(flags: &Init) -> String {
     format!(
         "# After an edit, run `tidings setup apply`. docs/reference/setup.md lists all keys.\n\
          version = {VERSION}\ncluster = \"{cluster}\"\n{}\
-         strong = {}\ndays = {}\nrecheck = true\nparallel_transactions = true\n",
+         strong = {}\ndays = {}\nrecheck = true\n",
         site.unwrap_or_default(),
         Value::from(flags.strong.clone()),
         flags.days.unwrap_or(flags.ttl_days)

@@ -54,7 +54,10 @@ pub async fn ready(node: &tidings::Node, within: Duration) -> Result<(), String>
 
 pub(super) fn why_not_ready(view: &View<'_>) -> Option<String> {
     let disk = || "the data directory does not accept writes".to_owned();
-    why_outside(view).or_else(|| view.writes_refused().then(disk))
+    let why = why_outside(view).or_else(|| view.writes_refused().then(disk));
+    #[cfg(feature = "store")]
+    let why = why.or_else(|| tidings::store::migration_obstacle(view));
+    why
 }
 
 /// Why this node takes no part in its cluster.

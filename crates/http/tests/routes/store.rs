@@ -225,32 +225,18 @@ fn a_write_with_a_condition_happens_only_if_that_holds() {
     }
     assert_eq!(cluster.key("GET", "k", b"").text(), "2");
     assert_eq!(send("DELETE", &second, "").json(), true);
-
-    assert_eq!(cluster.agent().put(&format!("{RING}/commit?ordering=false"), b"").status, 200);
-    eventually("no ordering", || {
-        (cluster.agent().get(RING).json()["ordering"] == false).then_some(())
-    });
-    assert_eq!(send("PUT", "If-None-Match: *", "1").status, 409);
 }
 
 #[test]
-fn linearizable_slots_imply_ordering_and_end_with_it() {
+fn no_commit_makes_the_store_weaker() {
     let (cluster, _members) = Cluster::with(["x"]);
-    let commit = |query: &str| cluster.agent().put(&format!("{RING}/commit?{query}"), b"");
-    assert_eq!(cluster.agent().get(RING).json()["linearizable"], true);
-    assert_eq!(commit("linearizable=true&ordering=false").status, 400);
-
-    for (query, ordering, linearizable) in [
-        ("ordering=false", false, false),
-        ("linearizable=true", true, true),
-        ("linearizable=false", true, false),
-        ("ordering=true", true, false),
-    ] {
-        for answer in [commit(query).json(), cluster.agent().get(RING).json()] {
-            assert_eq!(answer["ordering"], ordering, "{query}");
-            assert_eq!(answer["linearizable"], linearizable, "{query}");
-        }
+    for query in ["ordering=false", "linearizable=false"] {
+        assert_eq!(cluster.agent().put(&format!("{RING}/commit?{query}"), b"").status, 400);
     }
+
+    // A backup that release 0.8 takes records these.
+    let ring = cluster.agent().get(RING).json();
+    assert_eq!([&ring["ordering"], &ring["linearizable"]], [true, true]);
 }
 
 /// The owners have virtual clocks, far from that of this process.
@@ -301,10 +287,4 @@ fn a_restore_with_keep_replaces_nothing_that_clients_write_meanwhile() {
     let again = cluster.agent().put(route, &backup).json();
     assert_eq!(again["restored"], 1);
     assert_eq!(again["refused"].as_array().unwrap().len(), keys.len());
-
-    let unordered = cluster.agent().put("/v1/tidings/ring/commit?ordering=false", b"");
-    assert_eq!(unordered.status, 200, "{}", unordered.text());
-    let warned = cluster.agent().put(route, &backup).json();
-    assert_eq!(warned["refused"], again["refused"]);
-    assert!(warned["warning"].as_str().unwrap().contains("--ordering"), "{warned}");
 }

@@ -1,25 +1,25 @@
-//! Lets a script, a move or a transaction on one slot run beside the other commands of its connection.
+//! Lets other commands than those with one step run beside the rest of their connection.
 
 use tidings_store::Bytes;
+use tidings_store::transaction::Yield;
 use tokio::sync::oneshot;
 
 use super::{Awaited, Pipeline};
 use crate::arguments::only_slot;
 use crate::budget::FREE_BYTES;
-use crate::drafts::Reach;
 use crate::errors::{self, Outcome};
 use crate::identity::AuditedWrite;
 use crate::jobs::Ended;
-use crate::queues::Starter;
+use crate::pubsub::Verb;
 use crate::replies::Replies;
+use crate::several::{self, Gathered};
 use crate::slots::{Slots, Ticket};
-use crate::table::Spec;
-use crate::window::{Kind, Task};
+use crate::table::{Run, Spec};
+use crate::window::WIDTH;
 
 pub(super) struct Deferred {
     /// The replies to `MULTI` and to the queued commands.
     before: Replies,
-    kind: Kind,
     slot: u16,
     tickets: Vec<Outcome<Ticket>>,
     audited: Vec<AuditedWrite>,
@@ -31,29 +31,80 @@ impl Pipeline {
     pub(super) fn may_defer(&self, spec: &Spec, arguments: &[Bytes]) -> bool {
         // An earlier `EVAL` may be about to bring the text.
         #[cfg(feature = "scripts")]
-        if matches!(spec.run, crate::table::Run::Eval { by_hash: true, .. })
+        if matches!(spec.run, Run::Eval { by_hash: true, .. })
             && self.session.server.texts.find(&arguments[0]).is_none()
         {
             return false;
         }
 
-        only_slot(spec.keys(arguments)).is_some()
-            && arguments.iter().map(|word| word.len() + size_of::<Bytes>()).sum::<usize>()
-                <= FREE_BYTES
-            && self.session.is_linearizable()
+        only_slot(spec.keys(arguments)).is_some() && is_short(arguments) && self.session.is_strict()
     }
 
-    pub(super) async fn defer_script(
+    /// Returns false if the command has to run alone.
+    pub(super) async fn defer_command(
         &mut self,
         spec: &'static Spec,
         arguments: &[Bytes],
+    ) -> Outcome<bool> {
+        match spec.run {
+            Run::Eval { .. } | Run::Move(_) if self.may_defer(spec, arguments) => {
+                self.defer_script(spec, arguments).await?;
+            }
+            // Larger ones fill a window by themselves.
+            run if run.has_steps()
+                && self.session.is_strict()
+                && spec.keys(arguments).count() <= WIDTH =>
+            {
+                self.defer_steps(run, arguments).await?;
+            }
+            // These run in their turn, so a message still follows the writes that it announces.
+            Run::Pure(_) | Run::Pubsub(Verb::Publish(_))
+                if !self.window.is_empty() && is_short(arguments) =>
+            {
+                while !self.window.has_room(&self.session, 1) {
+                    self.finish_oldest().await;
+                }
+                let note = self.note(Awaited::Turn(arguments.to_vec()));
+                self.window.reserve_turn(note);
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    async fn defer_steps(&mut self, run: Run, arguments: &[Bytes]) -> Outcome {
+        let (steps, answer) = several::plan(run, arguments)?;
+        let keys = steps.iter().map(|(key, _)| key.clone()).collect();
+        let mut first = self.note(Awaited::Steps(Box::new(Gathered::new(answer, &steps)), keys));
+        while !self.window.start_together(&self.session, &steps, |_| first.take()) {
+            self.finish_oldest().await;
+        }
+        Ok(())
+    }
+
+    /// `first` is the result of the first key. The others follow it in the window.
+    pub(super) async fn write_steps(
+        &mut self,
+        gathered: Gathered,
+        keys: Vec<Bytes>,
+        first: Outcome<Yield>,
     ) -> Outcome {
+        let budget = self.session.server.budget.clone();
+        let mut gathered = gathered.with(&keys[0], first, &budget).await;
+        for key in &keys[1..] {
+            let (_, result) = self.next_result().await.expect("a command enters the window whole");
+            gathered = gathered.with(key, result, &budget).await;
+        }
+        gathered.end()?.reply(&budget, &mut self.replies).await
+    }
+
+    async fn defer_script(&mut self, spec: &'static Spec, arguments: &[Bytes]) -> Outcome {
         let Pipeline { session, replies, .. } = self;
         let mut slots = Slots::default();
         let ticket =
             slots.add(session, &session.identity, spec, arguments, replies.is_resp3).await?;
 
-        let refused = self.defer(Kind::Script, &mut slots, vec![Ok(ticket)]).await;
+        let refused = self.defer(&mut slots, vec![Ok(ticket)]).await;
         assert!(refused.is_none(), "a script or a move with keys is one job");
         Ok(())
     }
@@ -61,29 +112,16 @@ impl Pipeline {
     /// Gives the tickets back unless the commands are one job.
     pub(super) async fn defer(
         &mut self,
-        kind: Kind,
         slots: &mut Slots,
         tickets: Vec<Outcome<Ticket>>,
     ) -> Option<Vec<Outcome<Ticket>>> {
         let Some((slot, job, audited)) = slots.take_single() else { return Some(tickets) };
-        let starter = Starter::new(&self.session, &self.queues);
         let (sender, ended) = oneshot::channel();
+        let before = std::mem::take(&mut self.held);
+        let deferred = Deferred { before, slot, tickets, audited, ended };
 
-        // The window holds the receiver for as long as the task.
-        let task: Task =
-            Box::pin(async move { _ = sender.send(starter.start(Reach::Slot(slot), job).await) });
-        let deferred = Deferred {
-            before: std::mem::take(&mut self.held),
-            kind,
-            slot,
-            tickets,
-            audited,
-            ended,
-        };
-
-        let begun = self.running.take().expect("a command enters the window once");
-        let mut entry = (task, (begun, Awaited::Job(Box::new(deferred))));
-        while let Some(refused) = self.window.start_task(&self.session, slot, kind, entry) {
+        let mut entry = (Box::new((job, sender)), self.note(Awaited::Job(Box::new(deferred))));
+        while let Some(refused) = self.window.start_job(&self.session, slot, entry) {
             entry = refused;
             self.finish_oldest().await;
         }
@@ -96,7 +134,7 @@ impl Pipeline {
         deferred: Deferred,
         begun: Outcome,
     ) -> Outcome {
-        let Deferred { before, kind, slot, tickets, audited, ended } = deferred;
+        let Deferred { before, slot, tickets, audited, ended } = deferred;
         self.replies.extend(&before);
         begun?;
 
@@ -104,7 +142,7 @@ impl Pipeline {
         slots
             .end_single(&mut self.session, slot, ended.await.map_err(|_| errors::STOPPED)?, audited)
             .await?;
-        if kind == Kind::Transaction {
+        if name == "exec" {
             self.replies.array(tickets.len());
         }
 
@@ -119,4 +157,8 @@ impl Pipeline {
         }
         Ok(())
     }
+}
+
+fn is_short(arguments: &[Bytes]) -> bool {
+    arguments.iter().map(|word| word.len() + size_of::<Bytes>()).sum::<usize>() <= FREE_BYTES
 }

@@ -1,7 +1,7 @@
 //! Runs the commands of a connection, and keeps their replies in order.
 //!
-//! Commands on one key, and scripts and transactions on one slot, run side by side as far as the
-//! `window` allows. Any other command waits for all before it, and runs alone.
+//! Commands on keys run side by side as far as the `window` allows. A large command, and one that
+//! concerns the connection or all keys, waits for all before it, and runs alone.
 
 mod deferred;
 mod multi;
@@ -18,12 +18,13 @@ use self::deferred::Deferred;
 use self::multi::{Multi, State};
 use super::arguments::{integer, keyword};
 use super::errors::{self, Failure, Outcome, plain};
-use super::group::{Origin, is_plain};
+use super::group::is_plain;
 use super::keys::{self, Call};
-use super::queues::Queues;
+use super::output::Output;
 use super::refusals::Refusal;
 use super::replies::Replies;
 use super::session::Session;
+use super::several::Gathered;
 use super::shape::Shape;
 use super::table::{self, Control, Each, Run, Spec};
 use super::traffic::{Begun, CommandTraffic};
@@ -33,24 +34,31 @@ use super::{acl, cluster, flush, info, key_count, pubsub, refusals, scan, severa
 pub(super) struct Pipeline {
     pub(super) session: Session,
     pub(super) replies: Replies,
+    pub(super) output: Output,
     /// The present command, until it has its reply or a place in the window.
     running: Option<Begun>,
-    window: Window<(Begun, Awaited)>,
+    window: Window<Note>,
     /// Replies that follow all those of the window.
     held: Replies,
     multi: Multi,
-    queues: Queues,
     traffic: Arc<CommandTraffic>,
 }
 
+/// Only the first operation of a command has one.
+type Note = Option<(Begun, Awaited)>;
+
 enum Awaited {
     Operation(Shape),
+    /// With the key of each step.
+    Steps(Box<Gathered>, Vec<Bytes>),
+    /// The command runs when its turn has come, with these arguments.
+    Turn(Vec<Bytes>),
     Job(Box<Deferred>),
 }
 
 impl Pipeline {
-    pub(super) fn new(session: Session, queues: Queues, traffic: Arc<CommandTraffic>) -> Pipeline {
-        let (replies, window) = (Replies::default(), Window::new(Origin::Pipeline));
+    pub(super) fn new(session: Session, output: Output, traffic: Arc<CommandTraffic>) -> Pipeline {
+        let (replies, window) = (Replies::default(), Window::new());
         Pipeline {
             session,
             replies,
@@ -58,7 +66,7 @@ impl Pipeline {
             window,
             held: Replies::default(),
             multi: Multi::default(),
-            queues,
+            output,
             traffic,
         }
     }
@@ -110,15 +118,32 @@ impl Pipeline {
         self.replies.extend(&std::mem::take(&mut self.held));
     }
 
+    async fn next_result(&mut self) -> Option<(Note, Outcome<Yield>)> {
+        self.output.beside(&mut self.replies, self.window.next(&mut self.session)).await
+    }
+
+    fn note(&mut self, awaited: Awaited) -> Note {
+        Some((self.running.take().expect("a command enters the window once"), awaited))
+    }
+
     async fn finish_oldest(&mut self) -> bool {
-        let Some(((begun, awaited), result)) = self.window.next(&mut self.session).await else {
+        if self.window.is_empty() {
             return false;
+        }
+        let Some((Some((begun, awaited)), result)) = self.next_result().await else {
+            unreachable!("the oldest operation is the first of its command")
         };
-        self.session.abandonment.note_progress();
 
         let name = begun.spec.name;
         let written = match awaited {
             Awaited::Operation(shape) => self.write_result(shape, result).await,
+            Awaited::Steps(gathered, keys) => {
+                Box::pin(self.write_steps(*gathered, keys, result)).await
+            }
+            Awaited::Turn(arguments) => match self.session.abandonment.check() {
+                Ok(()) => Box::pin(self.run_alone(begun.spec, &arguments)).await,
+                abandoned => abandoned,
+            },
             Awaited::Job(deferred) => {
                 Box::pin(self.write_deferred(name, *deferred, result.map(drop))).await
             }
@@ -173,9 +198,6 @@ impl Pipeline {
             return Box::pin(self.control(control, arguments, allowed)).await;
         }
         allowed?;
-        if spec.is_for_sorted_sets() {
-            self.session.require_linearizable(spec.name)?;
-        }
         if !cfg!(feature = "scripts") && matches!(spec.run, Run::Eval { .. } | Run::Script) {
             let why = &tidings_server::config::parts::Part::Scripts.absence();
             return Err(self.session.noted(Refusal::lacking(spec.name, None, why)));
@@ -213,12 +235,14 @@ impl Pipeline {
     }
 
     async fn start(&mut self, spec: &'static Spec, arguments: &[Bytes]) -> Outcome {
-        if matches!(spec.run, Run::Eval { .. } | Run::Move(_)) && self.may_defer(spec, arguments) {
-            return Box::pin(self.defer_script(spec, arguments)).await;
-        }
-
         let Some((action, shape)) = single(spec.run, arguments).transpose()? else {
+            if Box::pin(self.defer_command(spec, arguments)).await? {
+                return Ok(());
+            }
             self.finish().await;
+            if spec.run.uses_keys() {
+                self.output.flush(&mut self.replies).await;
+            }
             self.session.abandonment.check()?;
             return self.run_alone(spec, arguments).await;
         };
@@ -229,8 +253,7 @@ impl Pipeline {
             self.session.require_order(spec.name, option)?;
         }
 
-        let begun = self.running.take().expect("a command enters the window once");
-        let mut call = (action, (begun, Awaited::Operation(shape)));
+        let mut call = (action, self.note(Awaited::Operation(shape)));
         while let Some(refused) = self.window.start(&self.session, &arguments[0], call) {
             call = refused;
             self.finish_oldest().await;
@@ -253,7 +276,7 @@ impl Pipeline {
                 Box::pin(several::run(session, spec.run, arguments, replies)).await
             }
             Run::Move(_) | Run::Eval { .. } => {
-                Box::pin(slots::run_one(session, &self.queues, spec, arguments, replies)).await
+                Box::pin(slots::run_one(session, spec, arguments, replies)).await
             }
             Run::Pubsub(verb) => Box::pin(pubsub::run(session, verb, arguments, replies)).await,
             Run::Getex => Box::pin(several::getex(session, arguments, replies)).await,

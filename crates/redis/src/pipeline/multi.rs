@@ -1,23 +1,19 @@
 //! `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`.
 
-use std::sync::atomic::Ordering;
-
-use tidings_server::config::redis::SplitTransactions;
-use tidings_server::refused::SPLIT_TRANSACTIONS;
 use tidings_store::Bytes;
 use tidings_store::key::Key;
+use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Revision};
 
 use super::Pipeline;
 use crate::budget::{FREE_BYTES, Share};
-use crate::errors::{self, Code, Failure, Outcome, over_limit, plain};
+use crate::errors::{self, Code, Outcome, discarded, over_limit, plain};
 use crate::pubsub::{self, Verb};
 use crate::refusals::Refusal;
 use crate::session::Session;
 use crate::several;
 use crate::slots::{self, Slots, Ticket};
 use crate::table::{Control, Run, Spec};
-use crate::window::Kind;
 
 /// A transaction with more is discarded.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
@@ -120,6 +116,10 @@ impl Multi {
         is_resp3: bool,
     ) -> Outcome<Vec<Outcome<Ticket>>> {
         let (mut identity, mut tickets) = (session.identity.clone(), Vec::new());
+        let named = self.queued.iter().find_map(|(spec, arguments)| spec.keys(arguments).next());
+        slots.first =
+            self.watched.first().map(|(key, _)| &key.bytes).or(named).map(|it| slot_of(it));
+
         self.watched.iter().for_each(|(key, revision)| slots.guard(key.clone(), *revision));
         for (spec, arguments) in &self.queued {
             // The user may have lost rights since the command was queued.
@@ -133,12 +133,10 @@ impl Multi {
             }
             tokio::task::coop::consume_budget().await;
         }
-        if slots.are_several() {
-            let is_refused = session.server.split_transactions == SplitTransactions::Refused;
-            if !self.watched.is_empty() || is_refused {
-                return Err(session.noted(Refusal::of_slots("exec")));
-            }
-            SPLIT_TRANSACTIONS.fetch_add(1, Ordering::Relaxed);
+
+        let publishes = self.queued.iter().any(|(spec, _)| matches!(spec.run, Run::Pubsub(_)));
+        if slots.are_several() && (publishes || !self.watched.is_empty() || !slots.are_batch()) {
+            return Err(session.noted(Refusal::of_transaction()));
         }
         Ok(tickets)
     }
@@ -226,18 +224,16 @@ impl Pipeline {
         let mut slots = Slots::default();
         let mut planned = multi.plan(&self.session, &mut slots, self.replies.is_resp3).await;
         if may_defer {
-            let Some(tickets) = self.defer(Kind::Transaction, &mut slots, planned?).await else {
+            let Some(tickets) = self.defer(&mut slots, planned?).await else {
                 return Ok(());
             };
             planned = Ok(tickets);
             self.finish().await;
         }
 
+        self.output.flush(&mut self.replies).await;
         let tickets = match self.session.abandonment.check().and(planned) {
-            Ok(tickets) => slots
-                .run(&mut self.session, &self.queues)
-                .await
-                .map(|holds| holds.then_some(tickets)),
+            Ok(tickets) => slots.run(&mut self.session).await.map(|holds| holds.then_some(tickets)),
             Err(why) => Err(why),
         };
         if tickets.is_err() {
@@ -271,8 +267,4 @@ impl Pipeline {
         }
         Ok(())
     }
-}
-
-fn discarded(why: Failure) -> Failure {
-    Code::ExecAbort.because(format!("Transaction discarded because of: {why}"))
 }

@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use mlua::{Lua, Table, Value};
 use tidings_store::limits::TRANSACTION_BYTES_MAX;
-use tidings_store::ring::LINEARIZABLE_OFF;
 use tidings_store::slot::slot_of;
 use tidings_store::{Bytes, Wire};
 
@@ -32,7 +31,7 @@ use self::reuse::Lease;
 use self::sandbox::{Raised, Sandbox};
 use crate::arguments::{only_slot, pattern, script_keys};
 use crate::drafts::{Reach, Scope};
-use crate::errors::{self, Cause, Code, Failure, Outcome, plain, shown};
+use crate::errors::{self, Code, Failure, Outcome, plain};
 use crate::pubsub::{self, Kind, Verb};
 use crate::refusals::{self, Refusal};
 use crate::replies::Replies;
@@ -147,7 +146,7 @@ impl Calls<'_, '_> {
             return Err(fuel.abort(why));
         }
         self.scope.notes.lacking.extend(refusals::of_limit("redis.call", &why));
-        if matches!(why.cause, Cause::Limit | Cause::Unsupported) {
+        if why.is_refusal() {
             self.last_refusal = Some(why.clone());
         }
         let text = self.last_failure.insert(why).to_string();
@@ -195,8 +194,6 @@ fn call(
 ) -> Outcome {
     if !may_write && (spec.writes() || matches!(spec.run, Run::Pubsub(_))) {
         return Err(plain("Write commands are not allowed from read-only scripts."));
-    } else if spec.is_for_sorted_sets() && !scope.drafts.setting.is_linearizable {
-        return Err(scope.noted(Refusal::lacking(spec.name, None, LINEARIZABLE_OFF)));
     }
     spec.keys(arguments).try_for_each(|key| check_reach(scope, key))?;
 
@@ -227,10 +224,6 @@ fn check_reach(scope: &mut Scope<'_>, key: &[u8]) -> Outcome {
         Reach::FirstSlot => *reach = Reach::Slot(slot_of(key)),
         Reach::Slot(slot) if slot == slot_of(key) => {}
         Reach::Slot(_) => return Err(scope.noted(Refusal::of_slots("eval"))),
-        Reach::Nothing => {
-            let why = format!("in MULTI, pass '{}' in KEYS", shown(key));
-            return Err(scope.noted(Refusal::lacking("eval", Some("on undeclared keys"), &why)));
-        }
     }
     Ok(())
 }

@@ -53,7 +53,9 @@ fn commands_that_were_read_but_not_sent_do_not_begin() {
     client.check("GET ready -> $-1");
 
     ["b", "c"].into_iter().for_each(|name| a.network().stall_disk(name));
-    client.send("SET {k}a 1\r\nSET {k}b 1 NX\r\nEVAL \"redis.call('set', KEYS[1], 1)\" 1 {k}c\r\n");
+    client.send(
+        "MSET {k}a 1 {k}d 1\r\nEVAL \"redis.call('set', KEYS[1], 1)\" 1 {k}c\r\nSET {k}b 1 NX\r\n",
+    );
     client.close_sending_side();
     sleep(TIMEOUT);
     ["b", "c"].into_iter().for_each(|name| a.network().repair_disk(name));

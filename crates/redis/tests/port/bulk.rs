@@ -1,50 +1,22 @@
-//! Transactions with many commands on many slots, and sorted sets at their limit.
+//! Transactions over several slots, and sorted sets at their limit.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidings::store::Change;
-
-use crate::support::{
-    Agent, Client, Instant, cluster_with, eventually, lone_store, path, private_file, sleep,
-};
+use crate::support::{Agent, Client, Instant, cluster, eventually, lone_store, sleep};
 
 /// The one-way delay. An ordered write takes six.
-const HOP: Duration = Duration::from_millis(5);
+pub(crate) const HOP: Duration = Duration::from_millis(5);
 
-/// The number of the key that a group of commands uses.
-type KeyOf = fn(usize) -> usize;
-
-fn distant_cluster(value: &str) -> [Agent; 4] {
-    let file = private_file(&format!("redis_split_transactions = {value}"));
-    let agents = cluster_with(&["--config", path(&file)]);
+pub(crate) fn distant_cluster() -> [Agent; 4] {
+    let agents = cluster();
     agents[0].network().set_delay(HOP..=HOP);
     agents
 }
 
-fn each(count: usize, command: impl Fn(usize) -> String) -> Vec<String> {
-    (0..count).map(command).collect()
-}
-
 /// The commands of a group, which `; ` separates, for each of so many keys in place of `@`.
-fn for_keys(count: usize, prefix: &str, group: &str) -> Vec<String> {
-    let groups = each(count, |number| group.replace('@', &format!("{prefix}{number}")));
-    groups.iter().flat_map(|group| group.split("; ")).map(String::from).collect()
-}
-
-/// 200 pairs of `INCR` and `EXPIRE`, and the replies of Redis.
-fn counting(prefix: &str, key_of: KeyOf) -> (Vec<String>, Vec<String>) {
-    let mut counts = BTreeMap::new();
-    let mut commands = Vec::new();
-    let mut replies = Vec::new();
-
-    for key in (0..200).map(key_of) {
-        let count = counts.entry(key).or_insert(0);
-        *count += 1;
-        commands.extend([format!("INCR {prefix}{key}"), format!("EXPIRE {prefix}{key} 600")]);
-        replies.extend([format!(":{count}"), ":1".into()]);
-    }
-    (commands, replies)
+pub(crate) fn for_keys(count: usize, prefix: &str, group: &str) -> Vec<String> {
+    let groups = (0..count).map(|number| group.replace('@', &format!("{prefix}{number}")));
+    groups.flat_map(|group| Vec::from_iter(group.split("; ").map(String::from))).collect()
 }
 
 fn begin(client: &mut Client, commands: &[String]) {
@@ -53,204 +25,106 @@ fn begin(client: &mut Client, commands: &[String]) {
     client.send("EXEC\r\n");
 }
 
-/// The reply, and the virtual time that it has taken.
-fn exec(client: &mut Client, commands: &[String]) -> (String, Duration) {
-    begin(client, commands);
-    let began = Instant::now();
-    (client.reply(), began.elapsed())
-}
-
-fn array(replies: &[String]) -> String {
-    format!("*[{}]", replies.join(" "))
+/// As Django's `set_many` sends it.
+fn set_many(count: usize) -> Vec<String> {
+    let mset = format!("MSET {}", for_keys(count, "key", "@ 1").join(" "));
+    [vec![mset], for_keys(count, "key", "EXPIRE @ 600")].concat()
 }
 
 #[test]
-fn a_long_run_of_one_command_costs_about_as_much_as_a_pipeline() {
-    let [.., agent] = &distant_cluster("'parallel'");
-    let alarms = agent.alarms();
+fn a_transaction_over_several_slots_is_refused_before_anything_runs() {
+    let agent = lone_store(&[]);
     let client = &mut agent.connect();
+    client.wait_for("MSET ada 100 bob 0", "+OK");
 
-    let plain = each(300, |number| format!("INCR plain{number}"));
-    let began = Instant::now();
-    client.expect(&Vec::from_iter(plain.iter().map(|command| (command.as_str(), ":1"))));
-    let pipeline = began.elapsed();
-
-    let (reply, time) = exec(client, &each(300, |number| format!("INCR key{number}")));
-    assert_eq!(reply, array(&each(300, |_| ":1".into())));
-    assert!(time < 2 * pipeline, "{time:?} against {pipeline:?}");
-    assert!(!alarms().contains("slow_transaction"));
-}
-
-#[test]
-fn repeated_groups_of_commands_cost_about_as_much_as_a_pipeline() {
-    let [.., agent] = &distant_cluster("'parallel'");
-    let client = &mut agent.connect();
-
-    let plain = for_keys(100, "plain", "INCR @; EXPIRE @ 600");
-    let began = Instant::now();
-    client.expect(&Vec::from_iter(plain.iter().map(|command| (command.as_str(), ":1"))));
-    let pipeline = began.elapsed();
-
-    for (prefix, group) in [
-        ("counter", "INCR @; EXPIRE @ 600"),
-        ("window", "INCR @; EXPIRE @ 600 NX"),
-        ("hash", "HSET @ field 1; PEXPIRE @ 600000"),
-        ("tagged", "SADD {@}a 1; INCR {@}b; EXPIRE {@}b 600"),
+    for commands in [
+        "DECRBY ada 10; INCRBY bob 10",
+        "SET ada 1; SET bob 1 NX",
+        "SET ada 1; SET bob 1 GET",
+        "SET ada 1; DEL bob",
+        "SET ada 1; GET bob",
+        "GET ada; DEL bob",
+        "GETDEL ada; DEL bob",
+        "SET ada 1; EXPIRE bob 600",
+        "EXPIRE ada 600; MSET ada 1 bob 1",
+        "EXPIRE ada 600; EXPIRE bob 600",
+        "HSET h f 1; SET ada 1",
+        "MSET ada 1 bob 1; PUBLISH channel done",
+        "MSET ada 1 bob 1; EVAL return(1) 0",
     ] {
-        let commands = for_keys(100, prefix, group);
-        let (reply, time) = exec(client, &commands);
-        assert_eq!(reply, array(&each(commands.len(), |_| ":1".into())));
-        assert!(time < 2 * pipeline, "{group}: {time:?} against {pipeline:?}");
+        client.exec(commands, "-CROSSSLOT");
     }
+    client.check("WATCH ada -> +OK");
+    client.exec("SET ada 1; SET bob 1", "-CROSSSLOT");
+    client.check("MGET ada bob -> *[100 0]\nTTL ada -> :-1\nTTL bob -> :-1\nEXISTS h -> :0");
+
+    begin(client, &for_keys(2, "key", "INCR @"));
+    let refusal = client.reply();
+    assert!(
+        refusal.contains("in braces") && refusal.contains("pipeline without MULTI"),
+        "{refusal}"
+    );
 }
 
 #[test]
-fn groups_whose_keys_repeat_cost_about_as_much_as_a_pipeline() {
-    let [.., agent] = &distant_cluster("'parallel'");
+fn the_batches_of_cache_libraries_run_over_several_slots() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.wait_for("DEL a", ":0");
+
+    client
+        .exec("MSET a 1 b 2; EXPIRE a 600; SETEX c 600 3; SET d 4 PX 600000", "*[+OK :1 +OK +OK]");
+    client.exec("GET a; MGET b c; EXISTS d e; HGETALL e; TTL b", "*[1 *[2 3] :1 *[] :-1]");
+    client.check("PERSIST a -> :1\nPERSIST c -> :1\nPERSIST d -> :1");
+    client.exec("DEL a b; UNLINK c; DEL a", "*[:2 :1 :0]");
+    client.check("KEYS * -> *[d]");
+}
+
+#[test]
+fn a_batch_costs_about_as_much_as_one_mset() {
+    let [.., agent] = &distant_cluster();
     let client = &mut agent.connect();
 
-    // In the last two, a key also comes several times in a row.
-    let patterns: [(&str, KeyOf); 4] = [
-        ("hot", |number| if number % 2 == 1 { 1 } else { number }),
-        ("cycle", |number| number % 3),
-        ("skewed", |number| 200 / (1 + number * number % 199)),
-        ("bursts", |number| number * 2 / 3 % 10),
-    ];
-    for (name, key_of) in patterns {
-        let (plain, replies) = counting(&format!("plain{name}"), key_of);
-        let steps = plain.iter().map(String::as_str).zip(replies.iter().map(String::as_str));
-        let began = Instant::now();
-        client.expect(&Vec::from_iter(steps));
-        let pipeline = began.elapsed();
+    let began = Instant::now();
+    client.check(&format!("MSET {} -> +OK", for_keys(1000, "plain", "@ 1").join(" ")));
+    let mset = began.elapsed();
 
-        let (commands, replies) = counting(name, key_of);
-        let (reply, time) = exec(client, &commands);
-        assert_eq!(reply, array(&replies), "{name}");
-        assert!(time < 2 * pipeline, "{name}: {time:?} against {pipeline:?}");
-    }
+    begin(client, &set_many(1000));
+    let began = Instant::now();
+    assert_eq!(client.reply(), format!("*[+OK{}]", " :1".repeat(1000)));
+    assert!(began.elapsed() < 2 * mset, "{:?} against {mset:?}", began.elapsed());
 }
 
 #[test]
-fn parts_of_one_slot_that_are_too_large_together_still_run_once_each() {
-    let [.., agent] = &distant_cluster("'parallel'");
+fn an_interrupted_batch_is_uncertain_and_leaves_no_key_without_its_ttl() {
+    let [a, .., agent] = &distant_cluster();
     let client = &mut agent.connect();
-    let page = "x".repeat(300_000);
-    assert_eq!(client.ask(&format!("SET {{0}}page {page}")), "+OK");
+    begin(client, &set_many(1000));
 
-    // Ten of these pages exceed the limit for the results of one transaction.
-    let groups = each(20, |number| format!("INCR {{{0}}}count; GET {{{0}}}page", number % 2));
-    let commands = for_keys(1, "", &groups.join("; "));
-    let replies = each(10, |number| format!(":{0} PAGE :{0} $-1", number + 1));
-
-    let (reply, _) = exec(client, &commands);
-    assert_eq!(reply.replace(&page, "PAGE"), array(&replies));
-}
-
-#[test]
-fn a_run_of_groups_is_parallel_from_33_commands_however_often_each_part_repeats_one() {
-    let [.., agent] = &distant_cluster("'parallel'");
-    let mut commands = for_keys(16, "set", "SADD @ a; EXPIRE @ 600");
-    commands.insert(10, "SADD set5 b".into());
-
-    let (reply, time) = exec(&mut agent.connect(), &commands);
-    assert_eq!(reply, array(&each(33, |_| ":1".into())));
-    assert!(time < 24 * HOP, "{time:?}");
-}
-
-#[test]
-fn groups_stay_in_sequence_if_they_are_few_or_differ_or_have_a_condition() {
-    let [.., agent] = &distant_cluster("'parallel'");
-    let client = &mut agent.connect();
-    let script = "INCR @; EVAL \"return redis.call('expire', KEYS[1], 600)\" 1 @";
-
-    for (parts, commands) in [
-        (16, for_keys(16, "few", "INCR @; EXPIRE @ 600")),
-        (20, for_keys(10, "unlike", "INCR a@; EXPIRE a@ 600; SADD b@ 1; EXPIRE b@ 600")),
-        (20, for_keys(20, "lock", "SETNX @ 1; EXPIRE @ 600")),
-        (20, for_keys(20, "earlier", "INCR @; EXPIRE @ 600 LT")),
-        (20, for_keys(20, "script", script)),
-    ] {
-        let (reply, time) = exec(client, &commands);
-        assert_eq!(reply, array(&each(commands.len(), |_| ":1".into())));
-        assert!(time >= parts * 4 * HOP, "{}: {time:?}", commands[0]);
-    }
-}
-
-#[test]
-fn after_a_failure_in_a_run_each_group_is_whole_and_the_last_has_not_run() {
-    let [a, .., agent] = &distant_cluster("'parallel'");
-    a.commit(Change::new().copies(1));
-    eventually("one copy", || a.node.ring().current()?.step().is_none().then_some(()));
-    let is_alive = |key: &String| a.node.ring().owners(key).unwrap() != ["c"];
-    let last = each(100, |number| format!("last{number}")).into_iter().find(is_alive).unwrap();
-    agent.network().crash("c");
-    sleep(Duration::from_secs(20));
-
-    let client = &mut agent.connect();
-    let mut commands = for_keys(40, "key", "INCR @; EXPIRE @ 600 NX");
-    commands.extend([format!("INCR {last}"), format!("EXPIRE {last} 600 NX")]);
-    let (reply, _) = exec(client, &commands);
+    sleep(30 * HOP);
+    agent.network().partition(["outsider"]);
+    let reply = client.reply();
     assert!(reply.starts_with("-UNCERTAIN only"), "{reply}");
+    assert!(!reply.contains("nothing was changed"), "{reply}");
 
-    client.check(&format!("EXISTS {last} -> :0"));
-    for key in each(40, |number| format!("key{number}")).into_iter().filter(is_alive) {
-        client.check(&format!("GET {key} -> 1\nPERSIST {key} -> :1"));
-    }
+    let observer = &mut a.connect();
+    let ttls = Vec::from_iter(for_keys(1000, "key", "TTL @").iter().map(|it| observer.ask(it)));
+    assert!((1..1000).contains(&ttls.iter().filter(|ttl| *ttl == ":-2").count()));
+    assert!(!ttls.contains(&":-1".to_owned()));
 }
 
 #[test]
-fn commands_on_one_key_keep_their_order_in_a_run() {
-    let [.., agent] = &distant_cluster("'parallel'");
-    let commands = each(60, |number| format!("INCR key{}", number % 10));
-    let (reply, _) = exec(&mut agent.connect(), &commands);
-    assert_eq!(reply, array(&each(60, |number| format!(":{}", number / 10 + 1))));
-}
-
-#[test]
-fn short_runs_conditions_and_scripts_stay_in_sequence() {
-    let [.., agent] = &distant_cluster("'parallel'");
+fn a_script_that_is_refused_discards_its_transaction() {
+    let agent = lone_store(&[]);
     let client = &mut agent.connect();
-    let transactions = [
-        each(32, |number| format!("INCR short{number}")),
-        each(40, |number| format!("SETNX lock{number} 1")),
-        each(40, |number| format!("EVAL \"return redis.call('incr', KEYS[1])\" 1 k{number}")),
-    ];
+    client.wait_for("SET ada 100", "+OK");
 
-    for commands in transactions {
-        let (reply, time) = exec(client, &commands);
-        assert_eq!(reply, array(&each(commands.len(), |_| ":1".into())));
-        assert!(time >= commands.len() as u32 * 4 * HOP, "{}: {time:?}", commands[0]);
-    }
-}
-
-#[test]
-fn a_final_delete_releases_its_lock_after_all_other_deletes() {
-    let [a, .., agent] = &distant_cluster("'parallel'");
-    let (client, observer) = (&mut agent.connect(), &mut a.connect());
-
-    // Without its wait, the lock would go first, because its slot is the lowest.
-    let lock = "{06S}lock";
-    client.check(&format!("CLUSTER KEYSLOT {lock} -> :0\nSET {lock} 1 -> +OK"));
-    exec(client, &each(200, |number| format!("SET key{number} 1")));
-
-    let mut commands = each(200, |number| format!("DEL key{number}"));
-    commands.push(format!("DEL {lock}"));
-    begin(client, &commands);
-
-    observer.wait_for(&format!("EXISTS {lock}"), ":0");
-    let keys = each(200, |number| format!("key{}", 199 - number)).join(" ");
-    assert_eq!(observer.ask(&format!("EXISTS {keys}")), ":0");
-    assert_eq!(client.reply(), array(&each(201, |_| ":1".into())));
-}
-
-#[test]
-fn a_transaction_that_takes_seconds_raises_an_alarm() {
-    let [.., agent] = &distant_cluster("true");
-    let alarms = agent.alarms();
-
-    let (_, time) = exec(&mut agent.connect(), &each(100, |number| format!("INCR key{number}")));
-    assert!(time > Duration::from_secs(2), "{time:?}");
-    assert!(alarms().contains("slow_transaction"));
+    client.exec("DECRBY ada 10; EVAL \"redis.call('incrby','bob',10)\" 0", "-EXECABORT");
+    client.check("MGET ada bob -> *[100 $-1]");
+    client.exec(
+        "EVAL \"redis.call('incrby','{ada}b',10)\" 0; DECRBY ada 10; GET {ada}b",
+        "*[$-1 :90 10]",
+    );
 }
 
 #[test]
@@ -289,14 +163,14 @@ fn a_script_raises_the_alarm_of_a_full_sorted_set_too() {
 }
 
 #[test]
-fn only_a_part_that_is_too_large_is_refused_and_then_nothing_runs() {
+fn a_batch_with_too_much_in_one_slot_is_refused_before_anything_runs() {
     let agent = lone_store(&[]);
     let client = &mut agent.connect();
-    client.wait_for("DEL counter", ":0");
+    client.wait_for("DEL first", ":0");
 
     let page = "x".repeat(100_000);
     let mut exec_sets = |slots: usize| {
-        client.check("MULTI -> +OK\nINCR counter -> +QUEUED");
+        client.check("EXISTS first -> :0\nMULTI -> +OK\nSET first 1 -> +QUEUED");
         for number in 0..50 {
             let key = format!("{{{}}}{number}", number % slots);
             assert_eq!(client.ask(&format!("SET {key} {page}")), "+QUEUED");
@@ -304,19 +178,6 @@ fn only_a_part_that_is_too_large_is_refused_and_then_nothing_runs() {
         client.ask("EXEC")
     };
 
-    assert!(exec_sets(1).starts_with("-ERR a transaction of"));
-    assert_eq!(exec_sets(2), format!("*[:1{}]", " +OK".repeat(50)));
-}
-
-#[test]
-fn an_interrupted_transaction_does_not_claim_that_nothing_was_changed() {
-    let [.., agent] = &distant_cluster("true");
-    let client = &mut agent.connect();
-    begin(client, &each(100, |number| format!("INCR key{number}")));
-
-    sleep(Duration::from_millis(500));
-    ["a", "b", "c"].into_iter().for_each(|name| agent.network().crash(name));
-    let reply = client.reply();
-    assert!(reply.starts_with("-UNCERTAIN only"), "{reply}");
-    assert!(!reply.contains("nothing was changed"), "{reply}");
+    assert!(exec_sets(2).starts_with("-ERR a transaction of"));
+    assert_eq!(exec_sets(3), format!("*[+OK{}]", " +OK".repeat(50)));
 }

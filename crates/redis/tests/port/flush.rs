@@ -54,16 +54,7 @@ fn a_flush_empties_only_its_database_with_any_ordering_and_quorum() {
     let large = keys_in(1..2, 3);
     let value = "x".repeat(200_000);
 
-    for (change, quorum) in [
-        (None, "STRICT"),
-        (None, "W 3"),
-        (Some(Change::new().linearizable(false)), "STRICT"),
-        (Some(Change::new().ordering(false)), "SLOPPY"),
-    ] {
-        if let Some(change) = change {
-            a.commit(change);
-            sleep(Duration::from_secs(10));
-        }
+    for quorum in ["STRICT", "W 3", "SLOPPY"] {
         let client = &mut agent.connect();
         write(client, &crowd);
         large.iter().for_each(|key| assert_eq!(client.ask(&format!("SET {key} {value}")), "+OK"));

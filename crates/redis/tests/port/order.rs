@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use tidings::store::Change;
-
 use crate::support::{Agent, Client, cluster, lone_store};
 
 const ROUNDS: usize = 30;
@@ -77,7 +75,7 @@ fn pipelined_writes_to_a_slot_share_a_request_but_fail_alone() {
 }
 
 #[test]
-fn plain_commands_stay_unordered_at_a_weak_level_and_without_linearizable_slots() {
+fn plain_commands_stay_unordered_at_a_weak_level() {
     let agent = lone_store(&[]);
     let client = &mut agent.connect();
     client.wait_for("DEL k", ":0");
@@ -88,10 +86,6 @@ fn plain_commands_stay_unordered_at_a_weak_level_and_without_linearizable_slots(
         MGET {t}a {t}b {t}c -> *[3 2 4]";
 
     client.check(&format!("QUORUM SLOPPY -> +OK\n{commands}"));
-    assert_eq!(ordered_requests(&agent), before);
-
-    agent.commit(Change::new().linearizable(false));
-    client.check(&format!("QUORUM STRICT -> +OK\n{commands}"));
     assert_eq!(ordered_requests(&agent), before);
 }
 
@@ -167,35 +161,13 @@ fn commands_beyond_the_size_of_a_transaction_succeed_in_parts() {
 }
 
 #[test]
-fn a_transaction_releases_a_lock_only_after_the_writes_that_it_guards() {
-    let [a, _b, _c, outsider] = uneven_cluster();
-    let mut holder = outsider.connect();
-    let mut rival = a.connect();
-    let others = String::from_iter((0..40).map(|n| format!("SET other{n} x\r\n")));
-    let script = "EVAL \"return redis.call('set', KEYS[1], ARGV[1])\" 1";
-    holder.check("SET lock x NX -> +OK");
-
-    for round in 0..ROUNDS {
-        let write = ["SET", script][round % 2];
-        holder.send(format!("MULTI\r\n{others}{write} zz {round}\r\nDEL lock\r\nEXEC\r\n"));
-        watch_for(&mut rival, "SET lock x NX", "+OK");
-        assert_eq!(rival.ask("GET zz"), round.to_string());
-
-        let replies = Vec::from_iter((0..44).map(|_| holder.reply()));
-        assert_eq!(replies[43], format!("*[{}:1]", "+OK ".repeat(41)));
-    }
-}
-
-#[test]
-fn a_transaction_joins_consecutive_sets_and_consecutive_commands_on_one_slot() {
+fn a_transaction_takes_one_request_for_each_slot() {
     let agent = lone_store(&[]);
     let client = &mut agent.connect();
     client.wait_for("DEL k", ":0");
 
     for (commands, replies, requests) in [
         ("SET a 1; SET b 1; SET a 2; SET b 2", "*[+OK +OK +OK +OK]", 2),
-        ("INCR a; INCR b; INCR a", "*[:3 :3 :4]", 3),
-        ("SET b 1; SET a 1; INCR a", "*[+OK +OK :2]", 2),
         ("INCR a; EVAL 'return 7' 0; INCR a", "*[:3 :7 :4]", 1),
     ] {
         let before = ordered_requests(&agent);

@@ -43,25 +43,22 @@ fn without_a_quorum_each_command_gets_an_error_that_clients_raise() {
     for command in COMMANDS {
         a.connect().expect(&[(command, refusal)]);
     }
-    a.connect().exec("INCR a; INCR b", refusal);
+    a.connect().exec("SET a 1; SET b 1", refusal);
 }
 
 #[test]
 fn a_set_that_fails_during_a_cut_erases_no_later_write() {
     let [a, _b, c, _outsider] = cluster();
-    for is_linearizable in [true, false] {
-        a.commit(Change::new().linearizable(is_linearizable));
-        a.connect().check("SET stock 100 -> +OK");
+    a.connect().check("SET stock 100 -> +OK");
 
-        a.network().partition(["c"]);
-        sleep(Duration::from_secs(60));
-        c.connect().check("SET stock 7 -> -NOREPLICAS");
-        a.connect().check("DECR stock -> :99");
+    a.network().partition(["c"]);
+    sleep(Duration::from_secs(60));
+    c.connect().check("SET stock 7 -> -NOREPLICAS");
+    a.connect().check("DECR stock -> :99");
 
-        a.network().heal();
-        sleep(Duration::from_secs(60));
-        c.connect().check("QUORUM R 3 -> +OK\nGET stock -> 99");
-    }
+    a.network().heal();
+    sleep(Duration::from_secs(60));
+    c.connect().check("QUORUM R 3 -> +OK\nGET stock -> 99");
 }
 
 #[test]
@@ -80,6 +77,6 @@ fn a_command_that_has_had_a_part_of_its_effect_is_uncertain() {
     let reply = client.ask(&format!("MSET {lost} 1 {here} 1"));
     assert!(reply.starts_with("-UNCERTAIN") && !reply.contains("NOREPLICAS"), "{reply}");
 
-    client.exec(&format!("INCR {here}; INCR {lost}; DEL {here}"), "-UNCERTAIN only 1 of 3 parts");
+    client.exec(&format!("SET {here} 2; SET {lost} 2"), "-UNCERTAIN only 1 of 2 slots");
     assert_eq!(client.ask(&format!("GET {here}")), "2");
 }

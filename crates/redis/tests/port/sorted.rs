@@ -1,6 +1,5 @@
 //! Sorted sets and long strings. `tests/redis/comparison.py` compares all replies with Valkey.
 
-use tidings::store::Change;
 use tidings_server::refused;
 
 use crate::scripts::eval;
@@ -55,11 +54,6 @@ fn a_refusal_for_a_limit_is_counted_and_changes_nothing() {
         );
     }
     client.check("STRLEN page -> :1572864\nZCARD k -> :1");
-
-    agent.commit(Change::new().linearizable(false));
-    for command in [&format!("SET page {longest}"), "ZADD k 1 a", "COPY k {k}2"] {
-        assert!(client.ask(command).contains("--linearizable"));
-    }
     assert!(client.ask("GET page") == longest);
 }
 

@@ -77,7 +77,6 @@ impl Agent {
             audit: Audit::default(),
             traffic: traffic.redis.clone(),
             mode: loaded.settings.redis_mode,
-            split_transactions: loaded.settings.redis_split_transactions,
             files_max: usize::MAX,
         };
 

@@ -51,7 +51,8 @@ fn a_transaction_runs_unless_a_command_is_refused_or_a_watched_key_changes() {
     let agent = lone_store(&[]);
     let (client, other) = (&mut agent.connect(), &mut agent.connect());
     client.wait_for("DEL k", ":0");
-    let commands = "MSET a 1 b 2; SET a 5 NX XX; MGET b a; SELECT 1; INCR b; PING; PUBLISH c m";
+    let commands =
+        "MSET {b}a 1 b 2; SET a 5 NX XX; MGET b {b}a; SELECT 1; INCR b; PING; PUBLISH c m";
     client.exec(commands, "*[+OK -ERR syntax error *[2 1] +OK :1 +PONG :0]");
     client.check("GET b -> 1\nSELECT 0 -> +OK");
     for write in ["INCR a", "EVAL \"return redis.call('incr', KEYS[1])\" 1 a"] {
@@ -72,7 +73,7 @@ fn a_transaction_runs_unless_a_command_is_refused_or_a_watched_key_changes() {
     client.check("MULTI -> +OK\nDEL a -> +QUEUED\nDISCARD -> +OK\nMULTI -> +OK");
     let large = format!("SET a {}", "x".repeat(512 << 10));
     assert_eq!((0..40).take_while(|_| client.ask(&large) == "+QUEUED").count(), 31);
-    client.check("EXEC -> -EXECABORT\nMULTI -> +OK\nINCR b -> +QUEUED");
+    client.check("EXEC -> -EXECABORT\nMULTI -> +OK\nSET b 9 -> +QUEUED");
     (0..5).for_each(|_| assert_eq!(client.ask(&large), "+QUEUED"));
     client.check("EXEC -> -ERR a transaction of\nMGET a b -> *[2 2]");
 }

@@ -26,8 +26,8 @@ fn a_script_ends_within_a_second_beside_two_writers_of_its_key() {
     let agents = slow_cluster();
     let mut writers = [&agents[0], &agents[1]].map(Agent::connect);
     for writer in &mut writers {
-        // The `PING` keeps the writes from going together.
-        writer.send("HINCRBY k hits 1\r\nPING\r\n".repeat(300));
+        // The `SELECT` keeps the writes from going together.
+        writer.send("HINCRBY k hits 1\r\nSELECT 0\r\n".repeat(300));
     }
     sleep(Duration::from_millis(100));
 

@@ -15,10 +15,9 @@ pub struct Status {
     /// Whether clients may flush, and use other databases than 0.
     #[serde(default)]
     pub databases: bool,
-    /// Whether the store has conditions, transactions and scripts.
+    /// Without these two, release 0.8 would save and restore a weaker store.
     #[serde(default)]
     pub ordering: bool,
-    /// Whether every write with strict majorities is ordered.
     #[serde(default)]
     pub linearizable: bool,
     /// `copying`, `switching` or `releasing`; `null` without a change.
@@ -115,10 +114,9 @@ pub struct Plan {
     /// Whether clients may flush, and use other databases than 0.
     #[serde(default)]
     pub databases: bool,
-    /// Whether the store has conditions, transactions and scripts.
+    /// Without these two, release 0.8 would save and restore a weaker store.
     #[serde(default)]
     pub ordering: bool,
-    /// Whether every write with strict majorities is ordered.
     #[serde(default)]
     pub linearizable: bool,
     pub members: Vec<PlannedMember>,

@@ -13,7 +13,7 @@ pub struct Outcome {
     /// Policies, roles and tokens that were left out, because their delete is final.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub deleted: u64,
-    /// Why the restore of ACLs could be undone, or why that of the store could replace a value.
+    /// Why the restore of ACLs could be undone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The name of each record that was not restored, with the reason. A reason that concerns a

@@ -42,6 +42,7 @@ pub struct Store {
     pub copies: usize,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub databases: bool,
+    /// Without these two, release 0.8 would restore a weaker store. Nothing else reads them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ordering: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

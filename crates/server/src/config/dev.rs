@@ -21,7 +21,6 @@ pub(super) fn values(flags: &Agent) -> Vec<SourcedValue> {
         ("strong", "locks/,service/", DEV),
         ("store", "true", DEV),
         ("redis", "127.0.0.1", DEV),
-        ("redis_split_transactions", "parallel", DEV),
         ("dns_clients", "0.0.0.0/0,::/0", DEV),
     ];
     if let Some(address) = &flags.client {

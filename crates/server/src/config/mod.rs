@@ -106,7 +106,6 @@ pub struct Settings {
     /// The users of the Redis port, in the format of Valkey's `aclfile`.
     pub redis_users: Option<PathBuf>,
     pub redis_mode: redis::RedisMode,
-    pub redis_split_transactions: redis::SplitTransactions,
     pub join: Vec<String>,
     /// A program that prints further seeds, and its arguments; empty if there is none.
     pub(crate) join_command: Vec<String>,
@@ -378,7 +377,6 @@ impl Loaded {
         self.settings.audit_log = old.settings.audit_log;
         self.settings.audit_store_writes = old.settings.audit_store_writes;
         self.settings.redis_mode = old.settings.redis_mode;
-        self.settings.redis_split_transactions = old.settings.redis_split_transactions;
         self.settings.log_format = old.settings.log_format;
         self.settings.keyring = old.settings.keyring;
         self.settings.plaintext = old.settings.plaintext;
@@ -418,7 +416,6 @@ impl Settings {
             redis_tls: None,
             redis_users: None,
             redis_mode: redis::RedisMode::default(),
-            redis_split_transactions: redis::SplitTransactions::default(),
             join: Vec::new(),
             join_command: Vec::new(),
             join_command_timeout: join::TIMEOUT_DEFAULT,

@@ -1,4 +1,4 @@
-//! The settings `redis_mode` and `redis_split_transactions`.
+//! The setting `redis_mode`.
 
 use super::Settings;
 
@@ -34,39 +34,4 @@ pub(super) fn read_mode(settings: &mut Settings, text: &str) -> Option<()> {
 
 pub(super) fn show_mode(settings: &Settings) -> String {
     settings.redis_mode.name().to_owned()
-}
-
-/// How `MULTI` over several slots runs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SplitTransactions {
-    Refused,
-    /// Its parts run in the client's order.
-    #[default]
-    Sequential,
-    /// Long runs of parts with the same commands run side by side.
-    Parallel,
-}
-
-impl SplitTransactions {
-    fn name(self) -> &'static str {
-        match self {
-            SplitTransactions::Refused => "false",
-            SplitTransactions::Sequential => "true",
-            SplitTransactions::Parallel => "parallel",
-        }
-    }
-}
-
-pub(super) const SPLITTING_EXPECTED: &str = "true, false or parallel";
-
-pub(super) fn read_splitting(settings: &mut Settings, text: &str) -> Option<()> {
-    use SplitTransactions::{Parallel, Refused, Sequential};
-
-    let mut values = [Refused, Sequential, Parallel].into_iter();
-    settings.redis_split_transactions = values.find(|value| value.name() == text)?;
-    Some(())
-}
-
-pub(super) fn show_splitting(settings: &Settings) -> String {
-    settings.redis_split_transactions.name().to_owned()
 }

@@ -263,6 +263,10 @@ impl File<'_> {
             "gossip." => format!("{prefix}{}", current_name(&text::word(spelt))),
             _ => format!("{prefix}{}", text::word(spelt)),
         };
+        if key == "redis_split_transactions" {
+            self.content.slips.push(format!("{origin}: {key} has no effect: remove it"));
+            return Ok(());
+        }
         if key == "handlers" {
             let mut failures = Vec::new();
             let read = handlers::read(value, &origin, &|at| self.origin(at), &mut failures);

@@ -10,9 +10,7 @@ use tidings_proto::limits::NAME_BYTES_MAX;
 use tidings_settings::{SETTINGS, duration, profile};
 
 use super::interfaces::Selector;
-use super::redis::{
-    MODE_EXPECTED, SPLITTING_EXPECTED, read_mode, read_splitting, show_mode, show_splitting,
-};
+use super::redis::{MODE_EXPECTED, read_mode, show_mode};
 use super::store::{WEIGHT_EXPECTED, read_store, read_weight};
 use super::strong::{PREFIX_EXPECTED, read_strong, read_voter};
 use super::{Settings, bare_ip, contact, data_dir, existing_path, is_key};
@@ -154,13 +152,6 @@ fn names_and_addresses() -> Vec<Setting> {
         }),
         setting("redis", Some("--redis"), REDIS_EXPECTED, read_redis, |s| show_port(s.redis)),
         setting("redis_mode", Some("--redis-mode"), MODE_EXPECTED, read_mode, show_mode),
-        setting(
-            "redis_split_transactions",
-            None,
-            SPLITTING_EXPECTED,
-            read_splitting,
-            show_splitting,
-        ),
         setting("datacenter", Some("--datacenter"), DATACENTER_EXPECTED, read_datacenter, |s| {
             s.datacenter.clone()
         }),

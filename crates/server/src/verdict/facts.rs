@@ -248,6 +248,8 @@ pub struct Ring {
     pub absent: Vec<Absent>,
     pub full: Vec<String>,
     pub failed_disks: Vec<String>,
+    pub awaits_migration: bool,
+    pub migration_obstacle: Option<String>,
     pub is_changing: bool,
     pub tombstones: Vec<Tombstones>,
     /// That of `tidings ring status`.

@@ -16,7 +16,7 @@ pub(super) fn problems(quorums: &Quorums, members: usize) -> Vec<Option<Problem>
         Some(ring) => {
             let copies = copies(ring, quorums.log.as_ref());
             found.extend([copies, disks(ring), full(ring), few_owners(ring, members)]);
-            found.push(tombstones(ring));
+            found.extend([tombstones(ring), migration(ring)]);
         }
         None => found.push(quorums.wants_ring.then(no_layout)),
     }
@@ -108,6 +108,12 @@ fn few_owners(Ring { copies, copies_wanted, .. }: &Ring, members: usize) -> Opti
         );
         rows::STORE_FEW_OWNERS.problem(&what).advising(&next)
     })
+}
+
+fn migration(ring: &Ring) -> Option<Problem> {
+    let row = rows::STORE_NOT_MIGRATED;
+    let next = ring.migration_obstacle.as_deref().unwrap_or(row.remedy);
+    ring.awaits_migration.then(|| row.problem(row.title).advising(next))
 }
 
 fn no_layout() -> Problem {

@@ -29,16 +29,20 @@ pub enum Error {
     /// Only a delegated request fails with this, so no earlier release has to read it.
     #[error("{0}")]
     Denied(String),
-    /// Only transactions fail with these two.
-    #[error(
-        "this store has conditions and transactions only after `tidings ring commit --ordering`"
-    )]
+    #[error("the store waits for the upgrade of its ring: `tidings status` names the remedy")]
     OrderingOff,
     #[error("conditions and transactions need strict majorities: this level is sloppy or weaker")]
     WeakLevel,
     /// Only the driver fails with this, for a command that has not begun. No node sends it.
     #[error("the node has stopped")]
     Stopped,
+}
+
+impl Error {
+    /// Whether nothing has changed because disks take no commits. Reads outside the order still work.
+    pub fn is_due_to_disks(&self) -> bool {
+        matches!(self, Error::NoQuorum(owners) if owners.iter().any(|it| it.why == Refusal::Disk))
+    }
 }
 
 /// What was too busy for a request. The numbers are those on the wire.
@@ -55,7 +59,7 @@ pub enum Overload {
     Leader = 3,
     #[error("large or busy keys have delayed the leader of the key's partition")]
     Batches = 4,
-    #[error("other clients keep replacing the value while it is read")]
+    #[error("other clients keep changing this large value: read it in parts, with HSCAN or SSCAN")]
     Replacements = 5,
 }
 

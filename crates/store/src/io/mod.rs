@@ -19,7 +19,7 @@ pub use self::reports::{Condition, Overstep, Report, SlowDisk, Stats, Survey, Tr
 use crate::access::Login;
 use crate::key::{Database, Filter, Key, KeyCounts};
 use crate::record::{Edit, Excerpt, Record, Selection, Value};
-use crate::ring::{Ring, StoreId};
+use crate::ring::{Layout, Ring, StoreId};
 use crate::slot::Position;
 use crate::transaction::{Transacted, Transaction, Yield};
 
@@ -373,6 +373,14 @@ impl Entry {
         let (deadline_ms, excerpt) = (record.deadline_ms(), excerpt.map(Arc::new));
         let left_ms = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(wall_ms));
         (!record.has_expired(wall_ms)).then_some(Entry { value, deadline_ms, left_ms, excerpt })
+    }
+}
+
+impl Level {
+    /// Whether its writes bypass the order.
+    pub fn is_weak(self, layout: &Layout) -> bool {
+        let mut numbers = self.read.into_iter().chain(self.write);
+        self.is_sloppy || numbers.any(|owners| owners < layout.majority())
     }
 }
 

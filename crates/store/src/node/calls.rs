@@ -15,7 +15,7 @@ use crate::config::Fault;
 use crate::io::{Overstep, Refusal, Rights};
 use crate::limits::WAITING_ANSWERS_MAX;
 use crate::message::{self, Answer, Call, Fence, Mark, Message, Outcome, Question, Trust};
-use crate::ring::{Member, Ring, StoreId};
+use crate::ring::{Member, StoreId};
 use crate::slot::Partition;
 
 pub(crate) struct Ask<'a> {
@@ -159,8 +159,7 @@ impl Node {
                 Some((to.id, Written::Keys(keys_of(changes))))
             }
             (Question::Vote { motion: Motion::Accept(pending), .. }, _) => {
-                let is_wanted = self.config.hints && self.is_linearizable();
-                is_wanted.then(|| (to.id, Written::Batch(pending.batch.clone())))
+                self.config.hints.then(|| (to.id, Written::Batch(pending.batch.clone())))
             }
             (Question::Vote { motion: Motion::AcceptAbridged(abridged), .. }, _) => {
                 self.config.hints.then(|| (to.id, Written::Batch(abridged.batch.clone())))
@@ -213,8 +212,6 @@ impl Node {
                 }
                 // This node could not pass the ring on after a restore, so it waits for gossip.
                 Message::Ring(_) if rights.spreads_rings && !self.spreads_rings => {}
-                // An earlier release may have dropped the field. Gossip has the ring as it was decided.
-                Message::Ring(ring) if rights.spreads_rings && self.misses_field(&ring) => {}
                 Message::Ring(ring) if rights.spreads_rings => self.adopt(ring),
                 Message::Ring(ring) if ring.epoch <= self.epoch() => {}
                 Message::Ring(_) => self.reject(&sender, Overstep::Ring),
@@ -251,11 +248,6 @@ impl Node {
             }
         }
         Ok(())
-    }
-
-    fn misses_field(&self, ring: &Ring) -> bool {
-        self.has_ordering() && !ring.has_ordering()
-            || self.is_linearizable() && !ring.has_been_linearizable()
     }
 
     fn sent_at(&self, id: u64, peer: &str) -> Option<Time> {
@@ -357,6 +349,10 @@ impl Node {
             || epoch < self.epoch() && self.config.has(Fault::ServesOldEpochs);
         if epoch != self.epoch() && !is_excused {
             return self.reply(caller, Err(Refusal::Epoch));
+        }
+        // Peers that still work under such a ring follow other rules, and have to do without this node.
+        if self.awaits_migration() && !matches!(question, Question::Report) {
+            return self.reply(caller, Err(Refusal::Unready));
         }
         if let Some(outcome) =
             caller.peer.as_ref().and_then(|it| self.screen(it, rights, &question))

@@ -23,10 +23,10 @@ impl Node {
         if !is_ready {
             return Err(Refusal::Unready);
         }
-        let (mut agreed, wall_ms) = (Vec::with_capacity(dead.len()), self.now.wall_ms);
+        let mut agreed = Vec::with_capacity(dead.len());
         for (key, digest) in dead {
             let record = self.unchanged(key, *digest)?;
-            let is_dead = record.is_some_and(|it| it.is_tombstone() || it.has_expired(wall_ms));
+            let is_dead = record.is_some_and(|it| it.is_tombstone());
             agreed.push(is_dead || self.config.has(Fault::CollectsAlone));
         }
         self.standings[partition.index()].pass = Some(pass);
@@ -82,14 +82,12 @@ impl Node {
         self.require_pass(partition, pass)?;
         let stored = self.standing(partition).stored;
         for (key, digest) in dead.iter().filter(|(key, _)| Partition::of(key) == partition) {
-            let Some(record) = self.unchanged(key, *digest)? else { continue };
-            // An expired record becomes a tombstone first: its deadline could affect later writes.
-            let rest = (!record.is_tombstone()).then(|| Encoded::new(record.buried()));
-            if rest.is_none() && stored.vouched < stored.fence.settled {
-                continue; // without the tombstone, only vouching would prove the delete
+            // Without the tombstone, only vouching would prove the delete.
+            let is_tombstone = self.unchanged(key, *digest)?.is_some_and(|it| it.is_tombstone());
+            if is_tombstone && stored.vouched >= stored.fence.settled {
+                self.stats.tombstones_removed += 1;
+                self.with_shelf(|shelf| shelf.set(key, None))?;
             }
-            self.stats.tombstones_removed += u64::from(rest.is_none());
-            self.with_shelf(|shelf| shelf.set(key, rest))?;
         }
         Ok(Answer::Done)
     }

@@ -254,12 +254,8 @@ impl Node {
                 self.gain_partitions(&ring);
                 self.keep_damaged_files(&ring);
                 self.drop_pledges(&ring);
-                let has_heads = self.shelf.sums.families().next().is_some();
-                if self.has_ordering() && !ring.has_ordering() && !has_heads {
-                    self.shelf.set_text(Note::HasHeads, None);
-                }
                 // The owners that it has to hear may be others now.
-                self.should_compare |= ring.has_ordering() && ring.epoch > 1;
+                self.should_compare |= ring.epoch > 1;
                 self.follow(ring);
             }
         }
@@ -297,6 +293,10 @@ impl Node {
 
     pub(crate) fn epoch(&self) -> u64 {
         self.ring.as_ref().map_or(0, |ring| ring.epoch)
+    }
+
+    pub(crate) fn awaits_migration(&self) -> bool {
+        self.ring.as_ref().is_some_and(|ring| !ring.is_linearizable())
     }
 
     pub(crate) fn is_member(&self) -> bool {

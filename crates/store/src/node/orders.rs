@@ -118,14 +118,6 @@ impl Orders {
 }
 
 impl Node {
-    pub(crate) fn has_ordering(&self) -> bool {
-        self.ring.as_ref().is_some_and(|ring| ring.has_ordering())
-    }
-
-    pub(crate) fn is_linearizable(&self) -> bool {
-        self.ring.as_ref().is_some_and(|ring| ring.is_linearizable())
-    }
-
     pub(crate) fn open_command(&mut self, partition: Partition) -> CommandId {
         let sender = *self.orders.sender.get_or_insert_with(|| self.rng.u64());
         self.orders.last_number += 1;

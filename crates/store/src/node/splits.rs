@@ -31,8 +31,7 @@ struct Whole {
 
 impl Node {
     pub(crate) fn note_edited(&mut self, name: &Bytes, record: &Record) {
-        if self.has_ordering()
-            && (record.backlog() >= BACKLOG || record.is_oversized(self.config.split_above))
+        if (record.backlog() >= BACKLOG || record.is_oversized(self.config.split_above))
             && self.splits.untidy.len() < UNTIDY_MAX
             && self.splits.untidy.insert(name.clone())
         {

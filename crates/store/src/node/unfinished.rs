@@ -204,10 +204,6 @@ impl Node {
     /// While commits fail: whether only the memory has the records of a batch for which this owner
     /// has voted. It fails if not even the memory has them.
     pub(super) fn is_batch_ahead_of_disk(&mut self, partition: Partition) -> Result<bool, Refusal> {
-        if !self.ring.as_ref().is_some_and(|ring| ring.has_been_linearizable()) {
-            return Ok(false);
-        }
-
         let note = Note::Pending(partition);
         let pending = self.with_shelf(|shelf| shelf.durable(|disk| disk.note::<Pending>(note)))?;
         let Some(pending) = pending else { return Ok(false) };
@@ -227,11 +223,8 @@ impl Node {
         Ok(is_ahead)
     }
 
-    /// Absent where every acknowledged write has been written by a quorum.
     pub(crate) fn progress(&self, partition: Partition) -> Appended<Progress> {
-        let is_needed = self.ring.as_ref().is_some_and(|ring| ring.has_been_linearizable())
-            && !self.config.has(Fault::NoSecondLook);
-        Appended(is_needed.then(|| {
+        Appended((!self.config.has(Fault::NoSecondLook)).then(|| {
             let trace = self.unfinished.traces.get(partition);
             Progress { rank: self.pledge(partition).rank, gap: trace.gap }
         }))

@@ -126,8 +126,7 @@ impl Node {
 
     /// B7: an owner that lacks the partition may have forgotten a vote, and casts none.
     pub(crate) fn admit_voting(&self, partition: Partition) -> Result<(), Refusal> {
-        if !self.has_ordering() || !self.standing(partition).is_owned || self.is_lacking(partition)
-        {
+        if !self.standing(partition).is_owned || self.is_lacking(partition) {
             return Err(Refusal::Unready);
         }
         self.admit_commit()
@@ -138,7 +137,7 @@ impl Node {
         Ok(pending.filter(|pending| self.is_in_force(pending.rank.ballot)))
     }
 
-    /// While ordering was off, the keys of an earlier batch may have been deleted without a trace.
+    /// While a stored ring had no ordering, the keys of an earlier batch may have been deleted without a trace.
     pub(super) fn is_in_force(&self, ballot: Ballot) -> bool {
         let ordered_since = self.ring.as_ref().and_then(|ring| ring.ordered_since.0);
         ordered_since.is_some_and(|epoch| ballot.epoch >= epoch)

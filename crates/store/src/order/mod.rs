@@ -146,10 +146,8 @@ impl Leader<'_> {
             return Err(self.refusal(Refusal::Invalid));
         }
 
-        // B11: only under a linearizable ring do all owners keep readers from missing the batch.
-        let goal = if self.ring.is_linearizable() { Stage::Decided } else { Stage::Written };
         self.has_proposed = true;
-        self.decide(pending, batch, goal).await
+        self.decide(pending, batch, Stage::Decided).await
     }
 
     fn decline(&self, node: &mut Node, chosen: Chosen, halt: Halt) {

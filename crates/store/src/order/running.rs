@@ -17,7 +17,7 @@ use crate::node::{Node, OwnersTime, Scope, Ticket};
 use crate::receipts::{Receipts, Seen};
 use crate::record::{Encoded, Intent};
 use crate::slot::Partition;
-use crate::transaction::{Action, Draft, If, Transaction, Verdict, Yield};
+use crate::transaction::{Action, Draft, If, Verdict, Yield};
 
 pub(super) struct Run<'a> {
     reading: &'a Reading,
@@ -27,7 +27,6 @@ pub(super) struct Run<'a> {
     wall_ms: u64,
     /// Lifetimes count from this time.
     owners_time: OwnersTime,
-    is_linearizable: bool,
     /// Whether the batch has to be decided even if it changes no record.
     is_needed: bool,
     /// What becomes of a command that adds something, while there is no room for that.
@@ -64,9 +63,6 @@ impl<'a> Run<'a> {
 
         let drafts = chosen.keys.keys().zip(&reading.keys).map(|(name, merged)| {
             let mut draft = Draft::new(merged.record.clone(), moment);
-            if node.is_linearizable() {
-                draft.allow_long_strings();
-            }
             if let Some(pieces) = reading.pieces.get(name) {
                 draft.open(pieces.clone());
             }
@@ -79,7 +75,6 @@ impl<'a> Run<'a> {
             now: node.now.mono,
             wall_ms: node.usual_wall_ms(),
             owners_time: node.owners_time(partition),
-            is_linearizable: node.is_linearizable(),
             is_needed: false,
             no_room: lack_of_room(node, reading),
             fault: node.config.fault.filter(|&fault| node.config.has(fault)),
@@ -234,8 +229,6 @@ impl<'a> Run<'a> {
             }
         }
 
-        let least_time = self.least_time(transaction);
-        let sent_time = self.sent_time(order);
         let wall_ms = match self.fault {
             Some(Fault::TakesSlowestClock) => self.reading.moment.wall_ms,
             Some(Fault::TakesSendersClock) => order.wall_ms,
@@ -244,7 +237,10 @@ impl<'a> Run<'a> {
 
         let mut results = Vec::with_capacity(stepped.len());
         for (name, (_, action)) in stepped.iter().zip(&transaction.steps) {
-            let is_plain_set = self.is_linearizable && matches!(action, Action::Set { .. });
+            let may_overtake = transaction.guards.is_empty() && is_unconditional(action);
+            let least_time = self.least_time(may_overtake);
+            let sent_time = if may_overtake { self.sent_time(order) } else { 0 };
+            let is_plain_set = matches!(action, Action::Set { .. });
             let draft = self.draft(name);
             draft.least_time = if is_plain_set { least_time.max(sent_time) } else { least_time };
             draft.delete_time = sent_time;
@@ -260,21 +256,16 @@ impl<'a> Run<'a> {
 
     /// S1: a result is stamped one step above its base, never from a clock. The exception is a blind
     /// batch, where only the clock can put it above a record that a rollback has hidden.
-    fn least_time(&self, transaction: &Transaction) -> u64 {
-        let by_clock = self.reading.moment.is_blind && is_unconditional(transaction)
+    fn least_time(&self, may_overtake: bool) -> u64 {
+        let by_clock = self.reading.moment.is_blind && may_overtake
             || self.fault == Some(Fault::StampsFromClock);
         if by_clock { self.wall_ms << 16 } else { 0 }
     }
 
-    /// S9: a lone delete has the same answer and effect after any `SET`. So it may go above those
-    /// that it has not seen, and has to if they were sloppy. Where strict `SET`s are ordered too, the
-    /// same goes for them, and for whole transactions without a condition.
-    fn sent_time(&self, Order { transaction, wall_ms, .. }: &Order) -> u64 {
-        let is_eligible = transaction.steps.len() == 1 || self.is_linearizable;
-        if !is_eligible
-            || !is_unconditional(transaction)
-            || self.fault == Some(Fault::DeletesOnlySeen)
-        {
+    /// S9: a `SET` or a delete without a condition has the same effect after any other. So it may go
+    /// above those that it has not seen, and has to if they were sloppy.
+    fn sent_time(&self, Order { wall_ms, .. }: &Order) -> u64 {
+        if self.fault == Some(Fault::DeletesOnlySeen) {
             return 0;
         }
 
@@ -336,14 +327,13 @@ fn is_wide(action: &Action) -> bool {
 }
 
 /// Whether it would do the same after a concurrent `SET` that it has not seen.
-fn is_unconditional(transaction: &Transaction) -> bool {
-    transaction.guards.is_empty()
-        && transaction.steps.iter().all(|(_, action)| match action {
-            Action::Set { only, gets, .. } | Action::Delete { only, gets } => {
-                *only == If::Always && !gets
-            }
-            Action::Expire { only, gets, .. } => only.is_empty() && !gets,
-            Action::Edit(_) => true,
-            _ => false,
-        })
+fn is_unconditional(action: &Action) -> bool {
+    match action {
+        Action::Set { only, gets, .. } | Action::Delete { only, gets } => {
+            *only == If::Always && !gets
+        }
+        Action::Expire { only, gets, .. } => only.is_empty() && !gets,
+        Action::Edit(_) => true,
+        _ => false,
+    }
 }

@@ -47,9 +47,7 @@ pub enum EditError {
     )]
     TooLarge,
     /// Only transactions fail with these four, so no earlier release has to read them.
-    #[error(
-        "the value would be larger than its limit: 512 KiB, or 1.5 MiB for a linearizable string"
-    )]
+    #[error("the value would be larger than its limit: 512 KiB, or 1.5 MiB for a string")]
     TooLong,
     #[error("the value is not a number")]
     NotFloat,
@@ -368,7 +366,7 @@ impl Edit {
     }
 
     /// The number of its names.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         match self {
             Edit::Add(_) => 0,
             Edit::Insert(all) | Edit::Remove(all) | Edit::RemoveFields(all) => all.len(),

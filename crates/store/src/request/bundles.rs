@@ -44,8 +44,7 @@ impl Bundles {
     /// `None` if the command needs a task of its own.
     pub(crate) fn add(&mut self, node: &mut Node, id: u64, command: &Command) -> Option<()> {
         let Command::Key { key, operation: Operation::Get, level } = command else { return None };
-        // Only with ordering do all members know the question.
-        let ring = node.ring.as_ref().filter(|ring| ring.has_ordering())?;
+        let ring = node.ring.as_ref().filter(|ring| ring.is_linearizable())?;
         let (name, partition) = (key.name(ring.id), Partition::of(&key.bytes));
         if level.is_sloppy
             || key.bytes.len() > KEY_BYTES_MAX
@@ -117,7 +116,7 @@ impl Bundle {
         let node = &mut *task.node();
         let copies = Copies { epoch: self.ring.epoch, owners: 1 + self.others.len(), hints: 0 };
         for (((read, record), claim), agrees) in reads.into_iter().zip(&*claims).zip(agreed) {
-            let needs_burial = self.ring.is_linearizable() && record.has_expired(*clocks.end());
+            let needs_burial = record.has_expired(*clocks.end());
             // A later fence may show that these owners were rolled back.
             if agrees && !needs_burial && node.fence(read.partition) == claim.fence {
                 let done = Done { entry: Entry::of(&record, *clocks.start()), number: 0, copies };

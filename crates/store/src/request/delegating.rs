@@ -35,7 +35,7 @@ pub(crate) async fn delegate(task: &Task, request: Arc<Delegated>) -> Result<Rep
     let mut own = Request::new(task, partition, level)?;
     // A leader checks the login itself, so this node can send an ordered command again.
     match &request.work {
-        Work::Transact(_) if own.exceeds_majority() => own.require_ordering()?,
+        Work::Transact(_) if own.exceeds_majority() => own.require_strict()?,
         Work::Transact(it) => {
             return own.transact(Arc::clone(it), Some(&request.login)).await.map(Reply::Transacted);
         }

@@ -37,11 +37,7 @@ pub(crate) async fn serve_edit(
     let mut request = Request::new(task, Partition::of(&key), level)?;
     // The other node should get the reason for a failure before it gives up.
     request.deadline = deadline.min(request.deadline - task.node().config.timeout / 4);
-    // An earlier release passes its strict edits on, whether or not the ring has ordering.
-    let result = match request.try_ordered(&named, &operation, None).await {
-        Some(result) => result,
-        None => request.in_turn(&key, &operation, false).await,
-    };
+    let result = request.in_turn(&key, &operation, false).await;
     result.map(|done| (done.number, done.copies))
 }
 

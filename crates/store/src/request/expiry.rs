@@ -11,7 +11,7 @@ use tidings_proto::wire::record::Bytes;
 use super::rounds::Reading;
 use super::{Request, Stop};
 use crate::config::Fault;
-use crate::io::{Copies, Error, Lifetime, Refusal};
+use crate::io::{Copies, Lifetime};
 use crate::message::{Answer, Question};
 use crate::node::{Ask, Scope, Task};
 use crate::ring::Ring;
@@ -75,8 +75,8 @@ impl Request<'_> {
         }
     }
 
-    /// The read of a client. Under a linearizable ring, a key is gone only once the order has buried
-    /// it. Otherwise a command could renew a lock that a reader has seen expire.
+    /// The read of a client. A key is gone only once the order has buried it. Otherwise a
+    /// command could renew a lock that a reader has seen expire.
     pub(super) async fn read_for_client(&self, key: &Bytes) -> Result<Reading, Stop> {
         let mut reading = self.read(key).await?;
         let record = reading.record.as_ref();
@@ -84,8 +84,7 @@ impl Request<'_> {
         // The order of a single copy has one clock, which must not end a lifetime alone.
         let wall_ms = if reading.copies.owners > 1 { reading.fastest_ms } else { reading.wall_ms };
         let needs_order = record.is_some_and(|record| record.has_expired(wall_ms))
-            && self.ring().is_linearizable()
-            && self.require_ordering().is_ok()
+            && self.require_strict().is_ok()
             && !self.task.node().config.has(Fault::ExpiresOutsideOrder);
         if !needs_order {
             return Ok(reading);
@@ -105,12 +104,7 @@ impl Request<'_> {
                 Ok(alive)
             }
             // Reads have to go on while the disks take no commits. Nothing is renewed then either.
-            Err(Error::NoQuorum(silent))
-                if silent.iter().any(|owner| owner.why == Refusal::Disk) =>
-            {
-                Ok(reading)
-            }
-            Err(Error::OrderingOff) => Ok(reading),
+            Err(error) if error.is_due_to_disks() => Ok(reading),
             Err(error) => Err(Stop::Failed(error)),
         }
     }

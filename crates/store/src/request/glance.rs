@@ -13,7 +13,7 @@ const BYTES_MAX: usize = 64 << 10;
 const SKEW_MS_MAX: u64 = 50;
 
 pub(crate) async fn glance(task: &Task, keys: &[Key]) -> Option<Vec<Yield>> {
-    if keys.len() > KEYS_MAX || !task.node().is_linearizable() {
+    if keys.len() > KEYS_MAX {
         return None;
     }
 

@@ -36,7 +36,7 @@ use crate::key::Key;
 use crate::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::node::{Scope, Task};
 use crate::record::{Selection, Value};
-use crate::ring::{LINEARIZABLE_OFF, Member, Ring};
+use crate::ring::{Member, Ring};
 use crate::slot::Partition;
 
 struct Request<'a> {
@@ -96,8 +96,8 @@ impl<'a> Request<'a> {
     }
 
     async fn unordered(&mut self, name: &Bytes, operation: &Operation) -> Result<Done, Error> {
-        if let Operation::Set { value, .. } = operation {
-            self.admit_unordered(value)?;
+        if let Operation::Set { value: Value::Sorted(_), .. } = operation {
+            return Err(Error::WeakLevel);
         }
         if operation.writes() {
             self.require_live_owners()?;
@@ -108,14 +108,6 @@ impl<'a> Request<'a> {
             Operation::Edit(_) => self.edit(name, operation).await,
             _ => self.in_turn(name, operation, false).await,
         }
-    }
-
-    fn admit_unordered(&self, value: &Value) -> Result<(), Error> {
-        let is_sorted = matches!(value, Value::Sorted(_));
-        if (is_sorted || value.bytes() > VALUE_BYTES_MAX) && !self.ring().is_linearizable() {
-            return Err(Error::Invalid(LINEARIZABLE_OFF.to_owned()));
-        }
-        if is_sorted { Err(Error::WeakLevel) } else { Ok(()) }
     }
 
     /// A write that cannot reach its quorum would stay on some disk, and undo later ordered ones.

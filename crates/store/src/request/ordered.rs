@@ -94,20 +94,13 @@ impl Request<'_> {
         operation: &Operation,
         login: Option<&Login>,
     ) -> Option<Result<Done, Error>> {
-        let needs_order = match operation {
-            Operation::Set { lifetime: Lifetime::Unchanged, .. } => true,
-            Operation::Set { .. } => {
-                let node = self.task.node();
-                node.is_linearizable() && !node.config.has(Fault::SetsBypassOrder)
-            }
-            other => other.writes(),
-        };
-        if !needs_order || self.require_ordering().is_err() {
+        let is_planted = matches!(operation, Operation::Set { lifetime, .. } if *lifetime != Lifetime::Unchanged)
+            && self.task.node().config.has(Fault::SetsBypassOrder);
+        if !operation.writes() || is_planted || self.require_strict().is_err() {
             return None;
         }
         self.is_divisible = matches!(operation, Operation::Edit(_));
         match (Box::pin(self.act(key, operation.clone().into(), login)).await, operation) {
-            (Err(Error::OrderingOff), _) => None,
             (Err(Error::Edit(EditError::TooWide)), Operation::Edit(edit)) => {
                 Some(Box::pin(self.edit_in_parts(key, edit, login)).await)
             }
@@ -130,7 +123,7 @@ impl Request<'_> {
 
     /// Has the order run an action that only reads. Half of the time is left for another way.
     pub(super) async fn read_in_order(&self, name: &Bytes, action: Action) -> Result<Yield, Error> {
-        self.require_ordering()?;
+        self.require_strict()?;
         let key = Key::named(name.clone(), self.ring().id);
         let read = Transaction::of(key, action, Level::default());
 
@@ -183,7 +176,7 @@ impl Request<'_> {
         transaction: Arc<Transaction>,
         login: Option<&Login>,
     ) -> Result<Transacted, Error> {
-        self.require_ordering()?;
+        self.require_strict()?;
         let first = transaction.keys().next().expect("it was checked").name(self.ring().id);
 
         // The writers that wait for a reservation could fill the lane, and keep it from ending.
@@ -210,14 +203,8 @@ impl Request<'_> {
         most.is_some_and(|most| most > self.ring().read_layout().majority())
     }
 
-    pub(super) fn require_ordering(&self) -> Result<(), Error> {
-        let (ring, Level { read, write, is_sloppy }) = (self.ring(), self.level);
-        let is_weak = read.into_iter().chain(write).any(|it| it < ring.read_layout().majority());
-        match ring.has_ordering() {
-            false => Err(Error::OrderingOff),
-            true if is_sloppy || is_weak => Err(Error::WeakLevel),
-            true => Ok(()),
-        }
+    pub(super) fn require_strict(&self) -> Result<(), Error> {
+        if self.level.is_weak(self.ring().read_layout()) { Err(Error::WeakLevel) } else { Ok(()) }
     }
 
     /// A batch has majorities. For a higher level, the keys are repaired at it before and after.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidings_proto::wire::record::{Bytes, Wire};
 
 use super::Request;
-use crate::io::{Done, Entry, Error, Operation};
+use crate::io::{Done, Entry, Error, Operation, Overload};
 use crate::node::{LaneId, Weight};
 use crate::record::{Record, Selection};
 use crate::transaction::Action;
@@ -72,7 +72,7 @@ impl Request<'_> {
             Selection::Names(_) => pieces.len() > 1,
             _ => false,
         };
-        // The order needs disks that commit, and reads have to go on without those.
+        // The order needs disks that commit and a read of limited size. Others are checked below.
         if needs_one_moment && let Ok(entry) = self.find_in_order(name, selection).await {
             return Ok(entry);
         }
@@ -82,6 +82,12 @@ impl Request<'_> {
                 break fetched;
             }
         };
+        if needs_one_moment && self.require_strict().is_ok() {
+            let now = self.perform(name, &Operation::Get).await?.entry.and_then(|it| it.excerpt);
+            if now.is_none_or(|now| now.revision.0 != Some(head.revision())) {
+                return Err(Error::Busy(Overload::Replacements));
+            }
+        }
         if pieces.len() <= FEW && self.task.node().config.read_repair {
             // The answer is right without it; only a later read could then show an earlier write.
             let deadline = self.deadline.min(self.task.now() + self.patience());

@@ -17,7 +17,7 @@ use crate::io::{Error, Refusal, Silent};
 use crate::message::{Answer, Outcome, Question};
 use crate::node::Ask;
 use crate::record::Selection;
-use crate::ring::{LINEARIZABLE_OFF, Member, Ring, StoreId};
+use crate::ring::{Member, Ring, StoreId};
 use crate::transaction::{Action, Transacted, Transaction};
 
 /// What the sends of a command have shown so far.
@@ -97,13 +97,6 @@ impl Request<'_> {
         let began = task.now();
         while task.now() < self.deadline {
             let ring = self.ring();
-            if !ring.has_ordering() {
-                return Err(Error::OrderingOff);
-            }
-            if !ring.is_linearizable() && order.transaction.needs_linearizable() {
-                return Err(Error::Invalid(LINEARIZABLE_OFF.to_owned()));
-            }
-
             if let Some(leader) = self.next_leader(&ring, order, attempts) {
                 if !self.learn_clock(&ring, leader).await {
                     attempts.failed.push(leader.id);

@@ -15,10 +15,6 @@ use crate::slot::Partition;
 pub const DATABASES_OFF: &str =
     "this store has other databases and flushing only after `tidings ring commit --databases`";
 
-/// Why a store refuses sorted sets and long strings.
-pub const LINEARIZABLE_OFF: &str = "this store has sorted sets, and strings above 512 KiB, only \
-    after `tidings ring commit --linearizable`";
-
 /// One state of the ring. The Raft log decides each, so an epoch has only one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ring {
@@ -29,11 +25,10 @@ pub struct Ring {
     /// The newest layout.
     pub layout: Arc<Layout>,
     pub change: Option<Change>,
-    /// Absent while they are off, so that such a ring is encoded as by earlier releases.
+    /// A stored ring may lack these three, or only the last ones.
     pub databases: Appended<bool>,
-    /// The epoch since which commands are ordered. [`Ring::with_ordering`] sets it.
+    /// The epoch since which commands are ordered. Earlier pending batches are void.
     pub ordered_since: Appended<u64>,
-    /// Absent unless it has been on since ordering began. [`Ring::with_linearizable`] sets it.
     pub linearizable: Appended<bool>,
 }
 
@@ -63,9 +58,9 @@ impl Ring {
             epoch: 1,
             layout: Arc::new(layout),
             change: None,
-            databases: Appended(None),
-            ordered_since: Appended(None),
-            linearizable: Appended(None),
+            databases: true.into(),
+            ordered_since: 1.into(),
+            linearizable: true.into(),
         }
     }
 
@@ -74,43 +69,16 @@ impl Ring {
         self.databases.0 == Some(true)
     }
 
-    /// Whether the owners put commands that read before they write into one order.
-    pub fn has_ordering(&self) -> bool {
-        self.ordered_since.0.is_some()
-    }
-
-    /// Turns ordering on or off from this epoch on.
-    #[must_use]
-    pub fn with_ordering(self, is_on: bool) -> Ring {
-        let since = is_on.then(|| self.ordered_since.0.unwrap_or(self.epoch));
-        let databases = Appended(self.databases.0.or(since.map(|_| false)));
-        let linearizable = Appended(self.linearizable.0.filter(|_| is_on));
-        Ring { databases, ordered_since: Appended(since), linearizable, ..self }
-    }
-
-    /// Whether every write with strict majorities is ordered, and answered once it is decided.
+    /// Only a stored ring is not. A node does no work under it, until the log has decided
+    /// [`Ring::advanced`].
     pub fn is_linearizable(&self) -> bool {
         self.linearizable.0 == Some(true)
     }
 
-    /// Whether a pending batch may be the only place of an acknowledged write.
-    pub fn has_been_linearizable(&self) -> bool {
-        self.linearizable.0.is_some()
-    }
-
-    /// Turning it on also turns ordering on.
-    #[must_use]
-    pub fn with_linearizable(self, is_on: bool) -> Ring {
-        match is_on {
-            true => Ring { linearizable: true.into(), ..self.with_ordering(true) },
-            false => Ring { linearizable: Appended(self.linearizable.0.map(|_| false)), ..self },
-        }
-    }
-
-    /// An earlier release drops the last fields of a ring that it passes on, so the whole one wins.
+    /// A stored copy of a ring can lack its last fields, so the whole one wins.
     pub fn supersedes(&self, other: &Ring) -> bool {
         let rank = |ring: &Ring| {
-            (ring.epoch, ring.has_databases(), ring.has_ordering(), ring.has_been_linearizable())
+            (ring.epoch, ring.has_databases(), ring.ordered_since.0, ring.linearizable.0)
         };
         rank(self) > rank(other)
     }
@@ -134,14 +102,27 @@ impl Ring {
         Ring { epoch: self.epoch + 1, change, ..self.clone() }
     }
 
-    /// The next step of the change.
+    /// The next step of the change. A stored ring first becomes linearizable, in an epoch of its own.
     pub fn advanced(&self) -> Ring {
+        let epoch = self.epoch.saturating_add(1);
+        if !self.is_linearizable() {
+            let (databases, since) = (self.has_databases(), self.ordered_since.0.unwrap_or(epoch));
+            let (databases, ordered_since) = (databases.into(), since.into());
+            return Ring {
+                epoch,
+                databases,
+                ordered_since,
+                linearizable: true.into(),
+                ..self.clone()
+            };
+        }
+
         let change = self.change.clone().and_then(|change| match change.step {
             Step::Copying => Some(Change { step: Step::Switching, ..change }),
             Step::Switching => Some(Change { step: Step::Releasing, ..change }),
             Step::Releasing => None,
         });
-        Ring { epoch: self.epoch.saturating_add(1), change, ..self.clone() }
+        Ring { epoch, change, ..self.clone() }
     }
 
     /// The layout whose owners have every acknowledged write.

@@ -40,7 +40,6 @@ pub struct Draft {
     /// How many actions have changed something.
     writes: usize,
     moment: Moment,
-    string_bytes_max: usize,
     /// The next results are stamped above this time too.
     pub(crate) least_time: u64,
     /// The same, only for the tombstone of a delete.
@@ -91,18 +90,13 @@ impl Draft {
         Draft::new(record.map(Encoded::new), moment)
     }
 
-    /// As a linearizable ring does.
-    pub fn allow_long_strings(&mut self) {
-        self.string_bytes_max = STRING_BYTES_MAX;
-    }
-
     pub fn entry(&self) -> Option<Entry> {
         Entry::of(&self.whole(), self.moment.wall_ms)
     }
 
     /// Lifetimes count from `wall_ms`. After an error, nothing has changed.
     pub fn apply(&mut self, action: &Action, wall_ms: u64) -> Result<Yield, EditError> {
-        if action.sizes()[0] > action.bytes_max().min(self.string_bytes_max) {
+        if action.sizes()[0] > action.bytes_max() {
             return Err(EditError::TooLong);
         }
         let mut done = Yield::default();
@@ -184,7 +178,6 @@ impl Draft {
             least_time,
             delete_time,
             has_refused_members: false,
-            string_bytes_max: VALUE_BYTES_MAX,
         }
     }
 
@@ -463,7 +456,7 @@ impl Draft {
         if offset.is_none() || !bytes.is_empty() {
             let start = offset.unwrap_or(text.len());
             let end = start.saturating_add(bytes.len());
-            if end > self.string_bytes_max {
+            if end > STRING_BYTES_MAX {
                 return Err(EditError::TooLong);
             }
             text.resize(end.max(text.len()), 0);

@@ -165,10 +165,6 @@ impl Transaction {
         Transaction { steps: vec![(key, action)], level, ..Transaction::default() }
     }
 
-    pub(crate) fn needs_linearizable(&self) -> bool {
-        self.steps.iter().any(|(_, action)| action.needs_linearizable())
-    }
-
     pub fn keys(&self) -> impl Iterator<Item = &Key> {
         self.guards.iter().map(|(key, _)| key).chain(self.steps.iter().map(|(key, _)| key))
     }
@@ -196,18 +192,6 @@ impl Action {
             Action::Pick(picking) => picking.removes(),
             _ => true,
         }
-    }
-
-    /// Whether release 0.4 lacks it. Under a linearizable ring, no member runs that release.
-    pub fn needs_linearizable(&self) -> bool {
-        self.is_for_sorted_set() || self.sizes()[0] > VALUE_BYTES_MAX
-    }
-
-    pub(crate) fn is_for_sorted_set(&self) -> bool {
-        matches!(
-            self,
-            Action::Score(_) | Action::Pick(_) | Action::Set { value: Value::Sorted(_), .. }
-        )
     }
 
     /// The most that it may write.

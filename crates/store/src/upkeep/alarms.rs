@@ -17,8 +17,7 @@ fn review_speeds(node: &mut Node) {
     let Some(ring) = ring else { return };
 
     for member in node.speeds.review(&ring, node.now.mono) {
-        // Only with ordering do all members know the question.
-        if ring.has_ordering() && !node.peers.health(&member.name).has_failed {
+        if !node.peers.health(&member.name).has_failed {
             node.ping(member);
         }
     }

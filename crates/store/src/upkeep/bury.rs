@@ -69,8 +69,7 @@ fn expired_here(
     partition: Partition,
     urgency: Urgency,
 ) -> Option<Wanted> {
-    let is_left_to_all = !ring.has_ordering() || node.config.has(Fault::BuriesWithAll);
-    if is_left_to_all || !node.has_live_majority(partition) {
+    if node.config.has(Fault::NeverBuries) || !node.has_live_majority(partition) {
         return None;
     }
 

@@ -9,8 +9,7 @@
 //!    An owner first fetches what it has missed (`vouch.rs`).
 //! 4. *Remove*: the owners drop the tombstone.
 //!
-//! Without ordering, an expired record takes the same way, and becomes a tombstone in the last round.
-//! With ordering, a command may have renewed it at other owners, so `bury.rs` leaves that to a batch.
+//! An expired record first has to become a tombstone (`bury.rs`).
 //!
 //! The partitions of a wave take each round at the same time, but each has its own calls, and
 //! drops out alone if one of them fails.
@@ -74,8 +73,7 @@ pub(crate) async fn run(task: Task) {
             continue;
         }
 
-        // Without ordering, these rounds also free the space of expired values.
-        let may_wait = ring.has_ordering() && task.now() < gathers_until;
+        let may_wait = task.now() < gathers_until;
         if may_wait && !any_member(&task, |condition| condition.room.is_low).await {
             keep_worthwhile(&task.node(), &mut partitions);
             collect(&task, &ring, partitions).await;
@@ -88,7 +86,7 @@ pub(crate) async fn run(task: Task) {
 
 fn led_here(node: &Node, ring: &Ring) -> Vec<Partition> {
     let leads = |&it: &Partition| ring.layout.owners(it).next().is_some_and(|it| it.id == node.id);
-    let has_dead = |&it: &Partition| wanted(node, ring).may_be_in(&node.shelf.sums.partition(it));
+    let has_dead = |&it: &Partition| Wanted::Tombstones.may_be_in(&node.shelf.sums.partition(it));
     node.shelf.sums.used().filter(leads).filter(has_dead).collect()
 }
 
@@ -96,14 +94,6 @@ fn can_collect(node: &Node, ring: &Ring) -> bool {
     ring.change.is_none()
         && node.epoch() == ring.epoch
         && !ring.members().any(|it| is_down(node, it))
-}
-
-fn wanted(node: &Node, ring: &Ring) -> Wanted {
-    if ring.has_ordering() && !node.config.has(Fault::BuriesWithAll) {
-        Wanted::Tombstones
-    } else {
-        Wanted::Both(node.now.wall_ms)
-    }
 }
 
 /// Asks the members. One that does not answer would fail the rounds anyway.
@@ -130,7 +120,7 @@ async fn collect(task: &Task, ring: &Ring, partitions: Vec<Partition>) -> Pass {
 
     let mut waves = Waves::new(&mut task.node(), partitions, width);
     let mut ended = 0;
-    let wanted = |node: &Node, _| can_collect(node, ring).then(|| wanted(node, ring));
+    let wanted = |node: &Node, _| can_collect(node, ring).then_some(Wanted::Tombstones);
     while let Some(wave) = waves.next(task, wanted).await {
         match Rounds::new(task, ring, &mut waves, wave).run().await {
             Ok(count) => ended += count,
@@ -168,9 +158,7 @@ impl<'a> Rounds<'a> {
         // Ordered results go above what is vouched for, so no earlier write may arrive after that.
         let settle =
             |time, is_early: bool| Question::Settle { pass, time, is_early: is_early.into() };
-        if ring.has_ordering() {
-            self.round(|removal, _| settle(removal.time, true)).await?;
-        }
+        self.round(|removal, _| settle(removal.time, true)).await?;
         self.round(|removal, _| settle(removal.time, false)).await?;
 
         self.round(|removal, to| Question::Remove { pass, dead: removal.dead_at(ring, to) })
@@ -214,7 +202,7 @@ impl<'a> Rounds<'a> {
 
     /// S4: no batch from before this moment stays pending.
     async fn barriers(&mut self) {
-        if !self.ring.has_ordering() || self.task.node().config.has(Fault::NoBarrier) {
+        if self.task.node().config.has(Fault::NoBarrier) {
             return;
         }
 

@@ -104,8 +104,7 @@ async fn compare(source: Source<'_>) -> Result<(), Refusal> {
     // The total has no fences and no pledges, which a node that has started needs to see.
     let knows_both = {
         let node = task.node();
-        node.has_heard_all
-            && (!node.has_ordering() || node.shared_with(other).all(|it| node.has_heard_owners(it)))
+        node.has_heard_all && node.shared_with(other).all(|it| node.has_heard_owners(it))
     };
     if knows_both
         && let Answer::Sums { sums, .. } = source.ask(None, Question::Total { with }).await?

@@ -61,7 +61,7 @@ fn is_current(node: &Node, ring: &Ring) -> bool {
 /// Whether all sources that answer have stored the ring. Otherwise one that is restored after the
 /// copy could vote in the epoch before.
 async fn is_announced(task: &Task, ring: &Ring) -> bool {
-    if !ring.has_ordering() || ring.change.is_none() {
+    if ring.change.is_none() {
         return true;
     }
     let sources = ring.read_layout().members().iter().filter(|it| !is_down(&task.node(), it));

@@ -11,7 +11,7 @@ use crate::slot::Partition;
 
 pub(super) struct Search {
     wanted: Wanted,
-    cursors: Vec<Cursor>,
+    cursor: Cursor,
     /// Their records are not read yet.
     entries: VecDeque<Entry>,
 }
@@ -21,7 +21,6 @@ pub(super) enum Wanted {
     Tombstones,
     /// The values that have expired by this time.
     Expired(u64),
-    Both(u64),
 }
 
 /// So many records are fetched together.
@@ -31,14 +30,12 @@ const GROUP: Size = Size { records: 1024, bytes: 256 << 10 };
 
 impl Search {
     pub(super) fn new(task: &Task, partition: Partition, wanted: Wanted) -> Search {
-        let cursor = |list, until_ms| task.node().shelf.cursor(list, partition, until_ms);
-        let tombstones = cursor(List::Tombstones, u64::MAX);
-        let cursors = match wanted {
-            Wanted::Tombstones => vec![tombstones],
-            Wanted::Expired(wall_ms) => vec![cursor(List::Deadlines, wall_ms)],
-            Wanted::Both(wall_ms) => vec![cursor(List::Deadlines, wall_ms), tombstones],
+        let (list, until_ms) = match wanted {
+            Wanted::Tombstones => (List::Tombstones, u64::MAX),
+            Wanted::Expired(wall_ms) => (List::Deadlines, wall_ms),
         };
-        Search { wanted, cursors, entries: VecDeque::new() }
+        let cursor = task.node().shelf.cursor(list, partition, until_ms);
+        Search { wanted, cursor, entries: VecDeque::new() }
     }
 
     pub(super) async fn next_group(&mut self, task: &Task) -> Result<Option<Vec<Found>>, Refusal> {
@@ -65,14 +62,9 @@ impl Search {
 
     /// Reads the index until it has one.
     async fn has_entry(&mut self, task: &Task) -> Result<bool, Refusal> {
-        while self.entries.is_empty()
-            && let Some(cursor) = self.cursors.last_mut()
-        {
-            let Some(names) = task.node().shelf.names_ahead(cursor) else {
-                self.cursors.pop();
-                continue;
-            };
-
+        let cursor = &mut self.cursor;
+        while self.entries.is_empty() {
+            let Some(names) = task.node().shelf.names_ahead(cursor) else { break };
             task.pause(BREATH).await;
             task.warm(|needs| needs.range(&names.start, &names.end, cursor.page)).await;
             self.entries = task.node().with_shelf(|shelf| shelf.entries(cursor))?.into();
@@ -86,7 +78,6 @@ impl Wanted {
         match self {
             Wanted::Tombstones => summary.tombstones > 0,
             Wanted::Expired(_) => summary.deadlines > 0,
-            Wanted::Both(_) => summary.tombstones + summary.deadlines > 0,
         }
     }
 
@@ -94,7 +85,6 @@ impl Wanted {
         match self {
             Wanted::Tombstones => record.is_tombstone(),
             Wanted::Expired(wall_ms) => record.has_expired(wall_ms),
-            Wanted::Both(wall_ms) => record.is_tombstone() || record.has_expired(wall_ms),
         }
     }
 }

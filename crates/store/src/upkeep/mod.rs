@@ -33,12 +33,12 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Between two pages of work, so that requests are served meanwhile.
 const BREATH: Duration = Duration::from_millis(1);
 
-/// Waits until this node has a ring and its sums.
+/// Waits until this node has a linearizable ring and its sums.
 async fn ready(task: &Task) -> Arc<Ring> {
     loop {
         let ring = {
             let node = task.node();
-            node.ring.clone().filter(|_| node.shelf.sums.is_loaded())
+            node.ring.clone().filter(|ring| ring.is_linearizable() && node.shelf.sums.is_loaded())
         };
         match ring {
             Some(ring) => return ring,

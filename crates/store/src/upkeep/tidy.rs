@@ -125,9 +125,7 @@ async fn require_gone(
     if !is_calm || task.node().has_shadow_of(family)? {
         return Err(Refusal::Unready);
     }
-    if ring.has_ordering() {
-        barrier(task, scope.partition, Vec::new()).await.map_err(|_| Refusal::Unready)?;
-    }
+    barrier(task, scope.partition, Vec::new()).await.map_err(|_| Refusal::Unready)?;
     let scan = Question::Scan {
         wanted: Appended(None),
         span: family.span(),

@@ -4,13 +4,14 @@ use tidings_store::Config;
 use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::record::Value;
 
-use crate::world::{Mode, World, ms};
+use crate::clients::READ_ONE;
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 /// Only reads repair anything.
-fn cluster(mode: Mode, members: usize) -> World {
+fn cluster(members: usize) -> World {
     let config = Config { hints: false, upkeep: ms(600_000), ..Config::default() };
-    World::cluster_with(mode, 1, config, members, 0)
+    World::cluster(1, config, members, 0)
 }
 
 fn confirmed(world: &World) -> u64 {
@@ -31,33 +32,29 @@ fn read_all(world: &mut World, keys: usize, owners: usize) -> Vec<Option<Value>>
 }
 
 #[test]
-fn owners_bundle_their_reads_once_all_members_know_the_question() {
-    for (mode, members, owners) in [
-        (Mode::Ordered, 3, 2),
-        (Mode::Linearizable, 3, 1),
-        (Mode::Linearizable, 3, 2),
-        (Mode::Linearizable, 6, 3),
-        (Mode::Unordered, 3, 2),
-    ] {
-        let mut world = cluster(mode, members);
-        let orders = world.orders();
+fn owners_bundle_their_reads() {
+    for (members, owners) in [(3, 1), (3, 2), (6, 3)] {
+        let mut world = cluster(members);
         let keys = Vec::from_iter((0..600).map(|key| key.to_string()));
         keys.iter().step_by(9).for_each(|key| drop(world.set(1, key, key).unwrap()));
         world.run(ms(20));
         let expected = (0..600).map(|key| text(&keys[key]).filter(|_| key % 9 == 0));
         assert_eq!(read_all(&mut world, 600, owners), Vec::from_iter(expected));
-        let owned = keys.iter().filter(|key| orders && world.owners(key.as_bytes()).contains(&0));
+        let owned = keys.iter().filter(|key| world.owners(key.as_bytes()).contains(&0));
         assert_eq!(confirmed(&world), owned.count() as u64);
     }
 }
 
 #[test]
 fn only_the_keys_that_differ_are_read_again_and_repaired() {
-    let mut world = cluster(Mode::Ordered, 3);
+    let mut world = cluster(3);
     ["0", "1"].iter().for_each(|key| drop(world.set(1, key, "old").unwrap()));
     world.run(ms(20));
     world.network.cuts.insert((1, 0));
-    ["1", "2"].iter().for_each(|key| drop(world.set(1, key, "new").unwrap()));
+    for key in ["1", "2"] {
+        let (value, lifetime) = (Value::Bytes(bytes("new")), Lifetime::Unlimited);
+        world.request(1, key, Operation::Set { value, lifetime }, READ_ONE).unwrap();
+    }
     world.network.cuts.clear();
     for total in [2, 6] {
         assert_eq!(read_all(&mut world, 4, 2), [text("old"), text("new"), text("new"), None]);
@@ -68,7 +65,7 @@ fn only_the_keys_that_differ_are_read_again_and_repaired() {
 #[test]
 fn one_silent_owner_costs_one_hedge_and_two_fail_the_read_in_time() {
     for silent in [1, 2] {
-        let mut world = cluster(Mode::Ordered, 3);
+        let mut world = cluster(3);
         world.network.cuts.insert((0, silent));
         assert_eq!(read_all(&mut world, 20, 2), vec![None; 20]);
         world.network.cuts.insert((0, 3 - silent));
@@ -77,16 +74,14 @@ fn one_silent_owner_costs_one_hedge_and_two_fail_the_read_in_time() {
 }
 
 #[test]
-fn a_confirmed_key_expires_by_the_slower_clock() {
-    let mut world = cluster(Mode::Ordered, 3);
+fn a_key_that_has_expired_by_any_clock_is_left_to_the_order() {
+    let mut world = cluster(3);
     let (value, lifetime) = (Value::Bytes(bytes("a")), Lifetime::For { ms: 1000 });
     world.strict(1, "0", Operation::Set { value, lifetime }).unwrap();
     world.run(ms(20));
-    for (errors, expected) in
-        [([2000, 0, 0], text("a")), ([0, 2000, 2000], text("a")), ([2000; 3], None)]
-    {
+    for (errors, expected) in [([0; 3], text("a")), ([2000, 0, 0], text("a")), ([2000; 3], None)] {
         world.machines.iter_mut().zip(errors).for_each(|(it, ms)| it.clock_error_ms = ms);
         assert_eq!(world.get(0, "0"), Ok(expected));
+        assert_eq!(confirmed(&world), 1);
     }
-    assert_eq!(confirmed(&world), 3);
 }

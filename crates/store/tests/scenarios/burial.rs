@@ -5,7 +5,7 @@ use tidings_store::record::{Edit, Value};
 use tidings_store::{Config, Fault};
 
 use crate::bytes;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 
 const VICTIM: usize = 0;
 const HEALTHY: [usize; 3] = [1, 2, 3];
@@ -41,7 +41,7 @@ fn the_shadows_of_expired_values_go_too() {
 
 #[test]
 fn no_old_value_returns_with_a_member_that_has_missed_the_burial() {
-    let mut world = cluster(Mode::Linearizable, None);
+    let mut world = cluster(None);
     for key in keys() {
         world.set(1, &key, "old").unwrap();
     }
@@ -59,8 +59,8 @@ fn no_old_value_returns_with_a_member_that_has_missed_the_burial() {
 }
 
 fn assert_frees_space(trouble: fn(&mut World)) {
-    let values_left = |mode, fault| {
-        let mut world = cluster(mode, fault);
+    let values_left = |fault| {
+        let mut world = cluster(fault);
         write_split_hashes(&mut world);
         trouble(&mut world);
         world.run(ms(1000));
@@ -71,14 +71,13 @@ fn assert_frees_space(trouble: fn(&mut World)) {
         disks.iter().flatten().filter(|(_, value)| value.len() >= VALUE_BYTES).count()
     };
 
-    assert_eq!(values_left(Mode::Ordered, None), 0);
-    assert_eq!(values_left(Mode::Linearizable, None), 0);
-    assert!(values_left(Mode::Linearizable, Some(Fault::BuriesWithAll)) > 0);
+    assert_eq!(values_left(None), 0);
+    assert!(values_left(Some(Fault::NeverBuries)) > 0);
 }
 
 /// Four members, and one spare.
-fn cluster(mode: Mode, fault: Option<Fault>) -> World {
-    World::cluster_with(mode, 1, Config { fault, split_above: 2, ..Config::default() }, 4, 1)
+fn cluster(fault: Option<Fault>) -> World {
+    World::cluster(1, Config { fault, split_above: 2, ..Config::default() }, 4, 1)
 }
 
 fn keys() -> impl Iterator<Item = String> {

@@ -10,7 +10,7 @@ use tidings_store::{Bytes, Config};
 use tidings_sweep::sized;
 
 use crate::clients::READ_ONE;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 const CLIENTS: usize = 48;
@@ -148,7 +148,7 @@ fn a_large_key_takes_fewer_turns_in_a_second_but_a_single_client_is_not_slowed_d
     let began = world.now;
     let cost = crowd(&mut world, &[0], insert);
     // An ordered change takes two commits: the batch, and then the record.
-    let commits = 1 + u64::from(world.orders());
+    let commits = 2;
     let turns = cost.bytes_committed * (CLIENTS * REPEATS) as u64 / (3 * size * commits);
     assert!(turns <= 4 + world.now.since(began).as_millis() as u64 / 40, "{turns} turns");
     world.run(ms(100));
@@ -165,10 +165,7 @@ fn reads_lifetimes_and_values_of_a_large_key_share_their_rounds() {
     let lifetime = Operation::Expire(Lifetime::For { ms: 60_000 });
 
     // Ordered values share a batch only as far as they fit into its 1 MiB.
-    let written = match Mode::of_environment() {
-        Mode::Linearizable => Value::Bytes(filler(VALUE_BYTES_MAX / 32)),
-        Mode::Ordered | Mode::Unordered => large(),
-    };
+    let written = Value::Bytes(filler(VALUE_BYTES_MAX / 32));
     for (value, operation) in [
         (hash(10_000), Operation::Get),
         (hash(10_000), lifetime.clone()),
@@ -181,8 +178,7 @@ fn reads_lifetimes_and_values_of_a_large_key_share_their_rounds() {
             let cost = crowd(&mut world, &[node], |_| operation.clone());
             println!("{size} bytes through {node}: {cost:?}");
             // Each ordered value travels to the leader.
-            let is_ordered_set =
-                world.mode == Mode::Linearizable && matches!(operation, Operation::Set { .. });
+            let is_ordered_set = matches!(operation, Operation::Set { .. });
             let most_sent = size / 2 + if is_ordered_set { size } else { 0 };
             assert!(cost.bytes_sent < most_sent && cost.bytes_committed < size / 3, "{cost:?}");
             assert!(cost.other_key < ms(20), "{cost:?}");
@@ -207,16 +203,11 @@ fn each_edit_of_a_turn_has_its_own_result_and_a_failed_one_changes_nothing() {
     let (mut world, _) = world_with(hash(1000));
     let quarter = || filler(VALUE_BYTES_MAX / 4);
     world.strict(0, "busy", assign(0, filler(VALUE_BYTES_MAX / 2))).unwrap();
-    // With ordering, the hash has room, so that edit has to fail for another reason.
-    let (failing, error) = match world.orders() {
-        true => (Operation::Edit(Edit::Insert(vec![quarter()])), EditError::WrongKind),
-        false => (assign(2001, quarter()), EditError::TooLarge),
-    };
     let mut all = vec![assign(1, bytes("first")); 4];
     all.extend([
         assign(2000, quarter()),
         Operation::Edit(Edit::Add(1)),
-        failing,
+        Operation::Edit(Edit::Insert(vec![quarter()])),
         assign(2000, bytes("short")),
         assign(2002, quarter()),
     ]);
@@ -225,7 +216,7 @@ fn each_edit_of_a_turn_has_its_own_result_and_a_failed_one_changes_nothing() {
     let refused = |error: EditError| Err(error.into());
     assert_eq!(
         numbers(at_once(&mut world, leader, all))[4..],
-        [Ok(1), refused(EditError::WrongKind), refused(error), Ok(0), Ok(1)]
+        [Ok(1), refused(EditError::WrongKind), refused(EditError::WrongKind), Ok(0), Ok(1)]
     );
     let Ok(Some(Value::Hash(fields))) = world.get(1, "busy") else { panic!("no hash") };
     assert!(fields[1000..] == [(name(2000), bytes("short")), (name(2002), quarter())]);
@@ -241,20 +232,30 @@ fn increments_that_share_a_turn_count_once_and_get_their_own_numbers() {
 }
 
 #[test]
-fn without_a_quorum_waiting_requests_learn_why_and_whether_they_may_have_changed_something() {
-    let edits = || (5000..5020).map(|number| assign(number, bytes("new"))).collect();
-    let mut world = World::cluster_with(Mode::Unordered, 1, Config::default(), 3, 0);
+fn without_a_quorum_waiting_weak_requests_learn_why_and_whether_they_may_have_changed_something() {
+    let edit_at_once = |world: &mut World, read, write| {
+        let level = Level { read: Some(read), write: Some(write), is_sloppy: false };
+        let edit = |number| Command::Key {
+            key: bytes("busy").into(),
+            operation: assign(number, bytes("new")),
+            level,
+        };
+        world.submit_all(0, (5000..5020).map(edit));
+        world.run(2 * world.config.timeout);
+        Vec::from_iter(std::mem::take(&mut world.replies).into_values().map(|(_, result)| result))
+    };
+    let mut world = World::cluster(1, Config::default(), 3, 0);
     world.strict(0, "busy", set(hash(1000))).unwrap();
     world.run(ms(100));
     world.network.cuts.extend([(0, 1), (0, 2)]);
-    let results = at_once(&mut world, 0, edits());
+    let results = edit_at_once(&mut world, 2, 1);
     assert!(results.iter().all(|it| matches!(it, Err(Error::NoQuorum(_)))), "{results:?}");
     world.reconnect();
     world.run(ms(3000));
     assert!(world.get(0, "busy") == Ok(Some(hash(1000))));
 
     (1..3).for_each(|node| world.machines[node].disk_delay = ms(3_600_000));
-    let results = at_once(&mut world, 0, edits());
+    let results = edit_at_once(&mut world, 1, 2);
     let Some(Value::Hash(own)) = world.store(0).record(b"busy").unwrap().unwrap().value() else {
         panic!("no hash");
     };

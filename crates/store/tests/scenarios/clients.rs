@@ -58,7 +58,7 @@ impl Clients {
             return;
         }
         // The pauses let the tombstones of its keys go.
-        if world.orders() && world.now.as_millis() % 4000 < 3000 {
+        if world.now.as_millis() % 4000 < 3000 {
             history.order(world, node);
         }
         // Some keys are seldom used, so that their tombstones live long enough to be removed.

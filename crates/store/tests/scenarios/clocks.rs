@@ -1,13 +1,29 @@
 //! Wrong clocks shorten no lifetime that was set elsewhere, and an alarm names them.
 
-use tidings_store::io::{Lifetime, Operation, Trouble};
+use tidings_store::io::{Level, Lifetime, Operation, Trouble};
 use tidings_store::record::{Edit, Value};
 use tidings_store::{Config, Fault};
 
-use crate::world::{Mode, World, ms};
+use crate::clients::{READ_ONE, SLOPPY};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 const DAY_MS: i64 = 86_400_000;
+const STRICT: Level = Level { read: None, write: None, is_sloppy: false };
+
+#[test]
+fn a_write_outside_the_order_goes_above_an_earlier_one_from_a_fast_clock() {
+    let last = |fault| {
+        let mut world = World::cluster(1, Config { fault, ..Config::default() }, 3, 0);
+        world.machines[0].clock_error_ms = 900;
+        for (node, text) in [(0, "first"), (3, "second")] {
+            let (value, lifetime) = (Value::Bytes(bytes(text)), Lifetime::Unlimited);
+            world.request(node, "key", Operation::Set { value, lifetime }, READ_ONE).unwrap();
+        }
+        world.get(1, "key").unwrap()
+    };
+    assert_eq!([None, Some(Fault::NoSecondRound)].map(last), [text("second"), text("first")]);
+}
 
 #[test]
 fn a_slow_owner_does_not_shorten_what_expire_sets() {
@@ -47,9 +63,8 @@ fn a_fast_owner_hides_no_key_even_if_it_is_the_only_one() {
 }
 
 /// Many keys with a lifetime of 10 s, so that each owner leads some, and the node to ask for each.
-fn expiring_keys(is_ordered: bool) -> (World, Vec<(usize, String)>) {
-    let mode = if is_ordered { Mode::with_order() } else { Mode::Unordered };
-    let mut world = World::cluster_with(mode, 1, Config::default(), 3, 0);
+fn expiring_keys() -> (World, Vec<(usize, String)>) {
+    let mut world = World::cluster(1, Config::default(), 3, 0);
     let keys = Vec::from_iter((0..40).map(|number| (number % 4, format!("key{number}"))));
     for (_, key) in &keys {
         let (value, lifetime) = (Value::Bytes(bytes("7")), Lifetime::For { ms: 10_000 });
@@ -62,30 +77,33 @@ fn expiring_keys(is_ordered: bool) -> (World, Vec<(usize, String)>) {
 fn a_slow_owner_does_not_add_a_write_to_a_value_that_has_expired() {
     let keeping = Operation::Set { value: Value::Bytes(bytes("1")), lifetime: Lifetime::Unchanged };
     for write in [Operation::Edit(Edit::Add(1)), keeping] {
-        for (is_ordered, error_ms) in [(true, -DAY_MS), (true, -3000), (false, -DAY_MS)] {
-            let (mut world, keys) = expiring_keys(is_ordered);
+        for (level, error_ms) in [(STRICT, -DAY_MS), (STRICT, -3000), (SLOPPY, -DAY_MS)] {
+            let (mut world, keys) = expiring_keys();
             world.machines[2].clock_error_ms = error_ms;
             world.run(ms(10_001));
             for (node, key) in &keys {
-                world.strict(*node, key, write.clone()).unwrap();
+                world.request(*node, key, write.clone(), level).unwrap();
             }
             world.machines[2].clock_error_ms = 0;
             let lost = keys.iter().filter(|(_, key)| world.get(0, key).unwrap().is_none());
-            assert_eq!(lost.count(), 0, "{write:?}, {is_ordered}, {error_ms}");
+            assert_eq!(lost.count(), 0, "{write:?}, {level:?}, {error_ms}");
         }
     }
 }
 
 #[test]
 fn a_fast_owner_ends_no_value_for_a_write_even_while_another_is_down() {
-    for (is_ordered, is_down) in [(true, false), (true, true), (false, false), (false, true)] {
-        let (mut world, keys) = expiring_keys(is_ordered);
+    for (level, is_down) in [(STRICT, false), (STRICT, true), (SLOPPY, false), (SLOPPY, true)] {
+        let (mut world, keys) = expiring_keys();
         world.machines[2].clock_error_ms = DAY_MS;
         if is_down {
             world.crash(0);
         }
         for (node, key) in keys.iter().filter(|(node, _)| *node != 0) {
-            assert_eq!(world.strict(*node, key, Operation::Edit(Edit::Add(1))).unwrap().number, 8);
+            assert_eq!(
+                world.request(*node, key, Operation::Edit(Edit::Add(1)), level).unwrap().number,
+                8
+            );
         }
     }
 }

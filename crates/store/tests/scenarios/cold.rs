@@ -7,7 +7,7 @@ use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Refusal, Rep
 use tidings_store::record::{Edit, Value};
 use tidings_store::slot::Partition;
 
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 const READ: Duration = ms(50);
@@ -19,8 +19,8 @@ fn key(number: usize) -> String {
 }
 
 /// Each of 40 keys has its name as its value.
-fn cluster(mode: Mode, config: Config, members: usize) -> World {
-    let mut world = World::cluster_with(mode, 1, config, members, 1);
+fn cluster(config: Config, members: usize) -> World {
+    let mut world = World::cluster(1, config, members, 1);
     (0..40).for_each(|number| drop(world.set(0, &key(number), &key(number)).unwrap()));
     world.finish_commits();
     world
@@ -50,7 +50,7 @@ fn assert_no_stall(world: &World) {
 #[test]
 fn a_cached_key_does_not_wait_for_eight_cold_ones_which_are_read_side_by_side() {
     for members in [1, 3] {
-        let mut world = cluster(Mode::Linearizable, Config::default(), members);
+        let mut world = cluster(Config::default(), members);
         chill(&mut world, READ);
         world.set(0, "{a}hot", "1").unwrap();
         world.run(4 * READ);
@@ -94,23 +94,21 @@ fn no_request_reads_the_disk_without_a_fetch() {
         Operation::Edit(Edit::Remove(vec![bytes("b")])),
     ];
 
-    for mode in [Mode::Unordered, Mode::Ordered, Mode::Linearizable] {
-        let mut world = cluster(mode, Config::default(), 3);
-        for (node, is_sloppy) in [(0, false), (world.guest(), false), (1, true)] {
-            for operation in operations.iter().chain([&Operation::Get]) {
-                chill(&mut world, READ);
-                let level = Level { is_sloppy, ..Level::default() };
-                world.request(node, &key(0), operation.clone(), level).unwrap();
-                world.run(4 * READ);
-                assert_no_stall(&world);
-            }
+    let mut world = cluster(Config::default(), 3);
+    for (node, is_sloppy) in [(0, false), (world.guest(), false), (1, true)] {
+        for operation in operations.iter().chain([&Operation::Get]) {
+            chill(&mut world, READ);
+            let level = Level { is_sloppy, ..Level::default() };
+            world.request(node, &key(0), operation.clone(), level).unwrap();
+            world.run(4 * READ);
+            assert_no_stall(&world);
         }
     }
 }
 
 #[test]
 fn the_pieces_of_a_split_value_are_fetched() {
-    let mut world = cluster(Mode::Linearizable, Config { split_above: 2, ..Config::default() }, 3);
+    let mut world = cluster(Config { split_above: 2, ..Config::default() }, 3);
     for (first, is_sloppy) in [(0, false), (4, false), (8, true), (12, false)] {
         chill(&mut world, ms(5));
         let insert = Edit::Insert((first..first + 8).map(|number| bytes(&key(number))).collect());
@@ -130,7 +128,7 @@ fn the_pieces_of_a_split_value_are_fetched() {
 
 #[test]
 fn a_scan_of_a_slow_disk_finds_every_key_in_short_pages() {
-    let mut world = cluster(Mode::Linearizable, Config::default(), 3);
+    let mut world = cluster(Config::default(), 3);
     chill(&mut world, READ);
 
     let mut span = Partition::of(b"a").positions();
@@ -149,7 +147,7 @@ fn a_scan_of_a_slow_disk_finds_every_key_in_short_pages() {
 #[test]
 fn upkeep_fetches_what_it_repairs_moves_buries_and_removes() {
     let config = Config { hints: false, ..crate::scenario::config(None) };
-    let mut world = cluster(Mode::Linearizable, config, 3);
+    let mut world = cluster(config, 3);
     world.crash(1);
     world.strict(0, &key(1), Operation::Delete).unwrap();
     world.strict(0, &key(2), Operation::Expire(Lifetime::For { ms: 500 })).unwrap();
@@ -169,7 +167,7 @@ fn upkeep_fetches_what_it_repairs_moves_buries_and_removes() {
 #[test]
 fn a_batch_with_warm_keys_does_not_overtake_one_with_cold_keys() {
     let config = Config { hints: false, upkeep: FOR_EVER, ..Config::default() };
-    let mut world = cluster(Mode::Linearizable, config, 3);
+    let mut world = cluster(config, 3);
     let slow = world.owners(b"a")[2];
     world.machines[slow].cache.make_cold(ms(200)..ms(200));
     world.set(0, &key(0), "warm").unwrap();
@@ -188,7 +186,7 @@ fn a_batch_with_warm_keys_does_not_overtake_one_with_cold_keys() {
 
 #[test]
 fn a_disk_whose_reads_hang_is_passed_over_or_named() {
-    let mut world = cluster(Mode::Linearizable, Config::default(), 3);
+    let mut world = cluster(Config::default(), 3);
     let leader = world.owners(b"a")[0];
     world.machines[leader].cache.make_cold(FOR_EVER..FOR_EVER);
     assert_eq!(world.get(leader, &key(0)), Ok(text(&key(0))));

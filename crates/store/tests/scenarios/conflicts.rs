@@ -7,7 +7,7 @@ use tidings_store::record::{Edit, Value};
 
 use crate::clients::READ_ONE;
 use crate::scenario::config;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 #[test]
@@ -104,8 +104,8 @@ fn an_edit_that_a_hidden_one_undoes_is_kept_although_the_clocks_are_right_and_ed
 #[test]
 fn a_hidden_batch_that_a_new_leader_finishes_does_not_pass_for_a_later_write() {
     let edit = |edit: fn(Vec<_>) -> Edit, name| Operation::Edit(edit(vec![bytes(name)]));
-    for (seed, mode) in (1..=8).zip([Mode::Ordered, Mode::Linearizable].into_iter().cycle()) {
-        let cluster = World::cluster_with(mode, seed, config(None), 3, 3);
+    for seed in 1..=8 {
+        let cluster = World::cluster(seed, config(None), 3, 3);
         let mut world = hide(cluster, "new", &[0, 1], 0, edit(Edit::Insert, "removed"));
         world.strict(0, "new", edit(Edit::Remove, "removed")).unwrap();
 
@@ -283,7 +283,7 @@ fn hide(
     world.isolate(&[1]);
     world.run(ms(100));
     // An ordered command would not be stamped by the wrong clock.
-    let level = if world.orders() && ahead_ms > 0 { READ_ONE } else { Level::default() };
+    let level = if ahead_ms > 0 { READ_ONE } else { Level::default() };
     world.request(KEEPER, key, hidden, level).unwrap();
     world.finish_commits();
     world.crash(KEEPER);

@@ -12,7 +12,7 @@ use tidings_store::slot::{Position, SLOTS, slot_of};
 use tidings_store::{Bytes, Config};
 
 use crate::bytes;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 
 fn key(database: u8, bytes: &[u8]) -> Key {
     Key { database: Database::new(database).unwrap(), bytes: bytes.into() }
@@ -56,8 +56,7 @@ fn each_database_keeps_its_count_through_a_move_and_restarts() {
 
 #[test]
 fn a_scan_names_a_key_whose_delete_an_owner_lacks() {
-    let mut world =
-        World::cluster_with(Mode::Unordered, 1, Config { hints: false, ..Config::default() }, 3, 0);
+    let mut world = World::cluster(1, Config { hints: false, ..Config::default() }, 3, 0);
     world.set(0, "key", "v").unwrap();
     world.run(ms(100));
     world.isolate(&[0]);
@@ -75,12 +74,13 @@ fn a_scan_names_a_key_whose_delete_an_owner_lacks() {
 }
 
 #[test]
-fn a_ring_that_an_earlier_release_has_passed_on_does_not_hide_the_databases() {
+fn a_copy_of_a_ring_without_its_last_fields_does_not_hide_them() {
     let mut world = World::cluster(1, Config::default(), 1, 0);
-    let stripped = world.ring();
-    let whole = Arc::new(Ring { databases: true.into(), ..Ring::clone(&stripped) });
-    for ring in [whole, stripped] {
+    let whole = Arc::new(world.ring().advanced());
+    let mut stripped = Ring::clone(&whole);
+    (stripped.databases.0, stripped.ordered_since.0, stripped.linearizable.0) = (None, None, None);
+    for ring in [stripped.clone().into(), whole, stripped.into()] {
         world.input(0, Input::Ring(ring));
-        assert!(world.store(0).ring().unwrap().advanced().has_databases());
     }
+    assert!(world.store(0).ring().unwrap().has_databases());
 }

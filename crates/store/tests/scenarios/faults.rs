@@ -8,22 +8,17 @@ use tidings_store::ring::Step;
 use tidings_store::{Config, Fault};
 
 use crate::bytes;
-use crate::clients::SLOPPY;
+use crate::clients::{READ_ONE, SLOPPY};
 use crate::history::History;
 use crate::linear::keys_of;
 use crate::rules::{self, Findings, Rule};
 use crate::scenario::{Scenario, config};
-use crate::world::{Machine, Mode, World, ms};
+use crate::world::{Machine, World, ms};
 
 #[test]
 fn random_scenarios_find_the_broad_faults() {
-    for (fault, rule) in [
-        (Fault::NoSecondRound, Rule::Fresh),
-        (Fault::ReadsOne, Rule::Fresh),
-        (Fault::NeverCollects, Rule::Settled),
-    ] {
-        let seed = (0..100)
-            .find(|&seed| breaks(&Scenario::new(seed, Some(fault), Mode::Unordered).run(), rule));
+    for (fault, rule) in [(Fault::ReadsOne, Rule::Fresh), (Fault::NeverCollects, Rule::Settled)] {
+        let seed = (0..100).find(|&seed| breaks(&Scenario::new(seed, Some(fault)).run(), rule));
         assert!(seed.is_some(), "{rule:?} misses {fault:?}");
         println!("{rule:?} finds {fault:?} with seed {seed:?}");
     }
@@ -32,15 +27,14 @@ fn random_scenarios_find_the_broad_faults() {
 #[test]
 fn random_scenarios_find_the_broad_faults_of_ordering() {
     for fault in [Fault::NoPromise, Fault::NoFinish, Fault::NoReceipt] {
-        let is_found =
-            |seed| breaks(&Scenario::new(seed, Some(fault), Mode::Ordered).run(), Rule::Linear);
+        let is_found = |seed| breaks(&Scenario::new(seed, Some(fault)).run(), Rule::Linear);
         assert!((0..100).any(is_found), "{fault:?} is not found");
     }
 }
 
 #[test]
 fn a_false_conflict_is_found_in_a_key_of_transactions() {
-    let run = |seed, fault| Scenario::new(seed, fault, Mode::Ordered).run();
+    let run = |seed, fault| Scenario::new(seed, fault).run();
     let keys = Vec::from_iter((0..100).flat_map(keys_of));
     let is_false_conflict = |(rule, text): &(Rule, String)| {
         *rule == Rule::Explained && keys.iter().any(|key| text.starts_with(key))
@@ -78,13 +72,27 @@ fn an_owner_that_has_missed_a_move_serves_no_old_value() {
 #[test]
 fn new_owners_get_a_write_that_one_old_owner_lacks() {
     finds(Fault::CopiesFromOne, Rule::Fresh, 3, |script| {
-        script.world.network.cuts.extend([(0, 1), (1, 0), (0, 2), (2, 0)]);
-        script.set(1, KEY, "value");
-        script.world.change_to(&[3, 4, 5], 3);
-        for _ in 0..100 {
-            script.call(3, KEY, Operation::Get, STRICT);
-            script.world.run(ms(100));
+        // A comparison of sums would repair the new owners before they serve.
+        script.world.config.merkle_repair = false;
+        for node in 3..6 {
+            script.history.crash(&mut script.world, node);
+            script.world.start(node);
         }
+
+        // The partition decides which old owner the new ones ask first.
+        let keys = (0..30).map(|number| format!("key{number}"));
+        let keys = Vec::from_iter(keys.filter(|it| script.world.owners(it.as_bytes())[0] != 0));
+        script.world.network.cuts.extend([(0, 1), (1, 0), (0, 2), (2, 0)]);
+        keys.iter().for_each(|key| script.set(1, key, "value"));
+        script.world.change_to(&[3, 4, 5], 3);
+
+        // From this step on, the old owners would offer their records as strays.
+        let end = script.world.now + ms(60_000);
+        while script.world.ring().step() != Some(Step::Releasing) {
+            assert!(script.world.step(end), "the change stands still");
+        }
+        script.world.isolate(&[0, 1, 2]);
+        keys.iter().for_each(|key| script.call(3, key, Operation::Get, STRICT));
     });
 }
 
@@ -163,7 +171,7 @@ fn a_tombstone_stays_until_every_owner_has_it() {
 fn a_write_that_arrives_after_the_tombstone_is_gone_is_refused() {
     finds(Fault::NoFence, Rule::Deleted, 3, |script| {
         script.world.network.detours.insert((1, 2), ms(5000));
-        script.set(1, KEY, "value");
+        script.call(1, KEY, set("value"), READ_ONE);
         script.world.network.detours.clear();
         script.call(0, KEY, Operation::Delete, STRICT);
     });
@@ -239,11 +247,7 @@ fn set(text: &str) -> Operation {
 impl Script {
     /// Of six machines with a disk, the first are members. After the steps, all return.
     fn run(seed: u64, config: Config, members: usize, steps: fn(&mut Script)) -> Findings {
-        let mode = match config.fault {
-            Some(_) => Mode::with_unordered_sets(),
-            None => Mode::of_environment(),
-        };
-        let world = World::cluster_with(mode, seed, config, members, 6 - members);
+        let world = World::cluster(seed, config, members, 6 - members);
         let mut script = Script { world, history: History::default() };
         steps(&mut script);
         (0..6).for_each(|node| script.world.start(node));

@@ -2,7 +2,7 @@
 //!
 //! `format-1.txt` has a key and its value on each line, in hexadecimal. It never changes.
 
-use tidings_store::io::{Lifetime, Operation};
+use tidings_store::io::{Input, Lifetime, Operation};
 use tidings_store::record::{Edit, Value};
 use tidings_store::{Bytes, Config, Store};
 
@@ -34,6 +34,7 @@ fn a_disk_of_format_1_opens() {
     assert!(ring.change.is_some());
     let report = world.store(0).report();
     assert_eq!((report.keys, report.tombstones), (5, 1));
+    world.input(0, Input::Ring(ring.advanced().into()));
     assert_eq!(world.get(0, "plain"), Ok(text("value")));
     assert_eq!(world.get(0, "count"), Ok(text("-2")));
     assert_eq!(world.get(0, "set"), Ok(Some(Value::Set(vec![bytes("b")]))));

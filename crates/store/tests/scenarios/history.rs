@@ -60,8 +60,7 @@ impl History {
         level: Level,
     ) -> u64 {
         let key = crate::bytes(key);
-        let is_ordered = world.orders()
-            && level == Level::default()
+        let is_ordered = level == Level::default()
             && match operation {
                 Operation::Set { lifetime, .. } => lifetime == Lifetime::Unchanged,
                 _ => operation != Operation::Get,

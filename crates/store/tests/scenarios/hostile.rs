@@ -13,7 +13,7 @@ use tidings_sweep::soak;
 use crate::clients::Clients;
 use crate::history::History;
 use crate::scenario::config;
-use crate::world::{Mode, World, ms, target};
+use crate::world::{World, ms, target};
 
 fn rounds(usual: u64) -> u64 {
     if soak() { 50 * usual } else { usual }
@@ -40,16 +40,7 @@ fn damaged_packets_in_a_working_cluster_stop_no_node() {
         if seed % 4 == 3 {
             config.split_above = 0;
         }
-        let (mut world, mut history) = (
-            World::cluster_with(
-                [Mode::Unordered, Mode::Ordered, Mode::Linearizable][seed as usize % 3],
-                seed,
-                config,
-                3,
-                1,
-            ),
-            History::default(),
-        );
+        let (mut world, mut history) = (World::cluster(seed, config, 3, 1), History::default());
         let mut clients = Clients::new(&mut world.rng);
         for turn in 0..200 {
             world.tap = Some(Vec::new());

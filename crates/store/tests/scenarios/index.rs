@@ -5,7 +5,7 @@ use tidings_store::record::Value;
 use tidings_store::{Bytes, Config, Fault};
 
 use crate::bytes;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 
 const SESSIONS: u64 = 2000;
 const SESSION_BYTES: usize = 5000;
@@ -16,25 +16,23 @@ const SECOND: Lifetime = Lifetime::For { ms: 1000 };
 
 #[test]
 fn expiry_reads_no_live_value_and_ends() {
-    for mode in [Mode::Unordered, Mode::Linearizable] {
-        let mut world = with_sessions(mode, 1);
-        let before = world.disk(0).records_read();
-        for number in 0..10 {
-            world.submit(0, set(&format!("short{number}"), 1, SECOND));
-            world.run(ms(1000));
-        }
-        world.run(ms(10_000));
-
-        let report = world.store(0).report();
-        assert_eq!((report.keys, report.tombstones), (SESSIONS, 0));
-        let read = world.disk(0).records_read() - before;
-        assert!(read < 21 * SWEPT + 200, "{read} records");
+    let mut world = with_sessions(1);
+    let before = world.disk(0).records_read();
+    for number in 0..10 {
+        world.submit(0, set(&format!("short{number}"), 1, SECOND));
+        world.run(ms(1000));
     }
+    world.run(ms(10_000));
+
+    let report = world.store(0).report();
+    assert_eq!((report.keys, report.tombstones), (SESSIONS, 0));
+    let read = world.disk(0).records_read() - before;
+    assert!(read < 21 * SWEPT + 200, "{read} records");
 }
 
 #[test]
 fn a_member_counts_in_full_after_a_crash_without_reading_its_records() {
-    let mut world = with_sessions(Mode::Linearizable, 3);
+    let mut world = with_sessions(3);
     world.crash(0);
     let before = world.disk(0).records_read();
     world.start(0);
@@ -48,7 +46,7 @@ fn a_member_counts_in_full_after_a_crash_without_reading_its_records() {
 #[test]
 fn a_member_that_restarts_among_writers_reads_no_slot() {
     let slots_read = |fault, member| {
-        let mut world = with_sessions_by(Mode::Linearizable, 3, fault);
+        let mut world = with_sessions_by(3, fault);
         let writer = (member + 1) % 3;
         let mut written = 0;
         let mut write_for = |world: &mut World, seconds: u64| {
@@ -79,7 +77,7 @@ fn a_member_that_restarts_among_writers_reads_no_slot() {
 
 #[test]
 fn a_member_reads_the_slot_if_its_hints_are_lost() {
-    let mut world = with_sessions(Mode::Linearizable, 3);
+    let mut world = with_sessions(3);
     world.crash(0);
     for number in 0..3 {
         world.command(1, set(&format!("new{number}"), 500, DAY)).unwrap();
@@ -94,7 +92,7 @@ fn a_member_reads_the_slot_if_its_hints_are_lost() {
 
 #[test]
 fn comparisons_read_no_slot_for_writes_on_their_way() {
-    let mut world = with_sessions(Mode::Linearizable, 3);
+    let mut world = with_sessions(3);
     let before = world.count(|stats| stats.slots_pulled);
     for number in 0..2500 {
         world.submit(number % 3, set(&format!("hot{}", number % 20), 1, DAY));
@@ -127,7 +125,7 @@ fn the_sweep_finds_a_record_that_was_lost_while_the_member_was_down() {
 #[test]
 fn a_low_disk_gets_no_whole_index_and_still_loses_its_expired_keys() {
     let is_entry = |name: &Bytes| name.starts_with(&notes::INDEX);
-    let mut world = with_sessions(Mode::Linearizable, 1);
+    let mut world = with_sessions(1);
     world.command(0, set("short", 1, SECOND)).unwrap();
     world.finish_commits();
     world.crash(0);
@@ -156,13 +154,13 @@ fn with_one_key(members: usize, lifetime: Lifetime) -> World {
     world
 }
 
-fn with_sessions(mode: Mode, members: usize) -> World {
-    with_sessions_by(mode, members, None)
+fn with_sessions(members: usize) -> World {
+    with_sessions_by(members, None)
 }
 
-fn with_sessions_by(mode: Mode, members: usize, fault: Option<Fault>) -> World {
+fn with_sessions_by(members: usize, fault: Option<Fault>) -> World {
     let config = Config { fault, upkeep: ms(500), gathering: ms(0), ..Config::default() };
-    let mut world = World::cluster_with(mode, 1, config, members, 0);
+    let mut world = World::cluster(1, config, members, 0);
     for number in 0..SESSIONS {
         world.submit(0, set(&number.to_string(), SESSION_BYTES, DAY));
         world.run(ms(1));

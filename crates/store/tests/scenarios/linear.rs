@@ -18,8 +18,6 @@ use tidings_store::transaction::{Action, If, Reservation, Revision, Transaction,
 #[derive(Default)]
 pub(crate) struct Ledger {
     events: Vec<Event>,
-    /// Whether plain reads and writes are among the calls, as a linearizable ring allows.
-    pub(crate) has_plain_calls: bool,
     /// Whether reads reserve their keys for a guarded write, as scripts do after a conflict.
     pub(crate) has_scripts: bool,
     /// Each group has keys of its own. Only the last one is written.
@@ -89,7 +87,7 @@ impl Ledger {
             self.begin_group();
         }
         let token = 1 + self.events.len() as i64;
-        let call = match (rng.below(if self.has_plain_calls { 26 } else { 14 }), self.seen) {
+        let call = match (rng.below(26), self.seen) {
             (0..3, _) => Call::Acquire(token),
             (3, Some((holder @ 1.., _))) => Call::Release(holder),
             (4, Some((from, _))) => Call::Swap { from, to: token },

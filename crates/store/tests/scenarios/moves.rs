@@ -10,7 +10,7 @@ use tidings_store::slot::Partition;
 use tidings_store::{Bytes, Config, Fault};
 use tidings_sweep::sized;
 
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 #[test]
@@ -139,10 +139,7 @@ fn set(value: Value) -> Operation {
 /// A cluster with one member in each of these zones, and a layout from the planner.
 fn planned(config: Config, zones: &[&str], spares: usize) -> World {
     let mut world = World::new(1, config, zones.len() + spares);
-    world.mode = Mode::with_order();
-    let ring = Ring::first(1, layout(&world, zones)).with_ordering(true);
-    let is_linearizable = world.mode == Mode::Linearizable;
-    world.decide(Arc::new(ring.with_linearizable(is_linearizable)));
+    world.decide(Arc::new(Ring::first(1, layout(&world, zones))));
     world.run(ms(500));
     world
 }

@@ -7,7 +7,7 @@ use tidings_store::io::{Level, Lifetime, Operation};
 use tidings_store::record::{Edit, Value};
 
 use crate::clients::SLOPPY;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 const KEY: &str = "{slot}set";
@@ -16,55 +16,51 @@ const MEMBERS: usize = 18;
 
 #[test]
 fn the_other_keys_of_its_slot_are_repaired_and_delivered() {
-    for mode in [Mode::Unordered, Mode::Linearizable] {
-        let (mut world, sides) = diverged(mode);
-        let owners = world.owners(KEY.as_bytes());
-        let stranger = sides[0][1];
-        world.isolate(&[stranger]);
+    let (mut world, sides) = diverged();
+    let owners = world.owners(KEY.as_bytes());
+    let stranger = sides[0][1];
+    world.isolate(&[stranger]);
 
-        let keys = Vec::from_iter((0..40).map(|number| format!("{{slot}}{number}")));
-        world.isolate(&owners[..1]);
-        for (key, writer) in keys.iter().zip([owners[0], stranger].into_iter().cycle()) {
-            let set = Operation::Set { value: text("v").unwrap(), lifetime: Lifetime::Unlimited };
-            world.request(writer, key, set, SLOPPY).unwrap();
-        }
-
-        world.reconnect();
-        let has_all = |world: &World, owner: usize| {
-            keys.iter().all(|key| world.store(owner).record(&bytes(key)).unwrap().is_some())
-        };
-        let is_repaired = |world: &World| {
-            owners.iter().all(|&owner| has_all(world, owner))
-                && world.store(stranger).report().strays <= 1
-        };
-        assert!(world.run_until(ms(90_000), is_repaired), "{mode:?}");
+    let keys = Vec::from_iter((0..40).map(|number| format!("{{slot}}{number}")));
+    world.isolate(&owners[..1]);
+    for (key, writer) in keys.iter().zip([owners[0], stranger].into_iter().cycle()) {
+        let set = Operation::Set { value: text("v").unwrap(), lifetime: Lifetime::Unlimited };
+        world.request(writer, key, set, SLOPPY).unwrap();
     }
+
+    world.reconnect();
+    let has_all = |world: &World, owner: usize| {
+        keys.iter().all(|key| world.store(owner).record(&bytes(key)).unwrap().is_some())
+    };
+    let is_repaired = |world: &World| {
+        owners.iter().all(|&owner| has_all(world, owner))
+            && world.store(stranger).report().strays <= 1
+    };
+    assert!(world.run_until(ms(90_000), is_repaired));
 }
 
 #[test]
 fn it_loses_nothing_breaks_no_packet_and_is_reported_until_it_is_deleted() {
-    for mode in [Mode::Unordered, Mode::Linearizable] {
-        let (mut world, _) = diverged(mode);
-        world.reconnect();
-        world.run(ms(45_000));
-        for read in [2, 3] {
-            let level = Level { read: Some(read), ..Level::default() };
-            assert!(world.request(0, KEY, Operation::Get, level).unwrap().entry.is_some());
-        }
-        assert_eq!(world.count(|stats| stats.malformed_packets), 0);
-        assert_eq!(elements_on_disks(&world).len(), MEMBERS);
-        assert!(is_reported(&world));
-
-        world.strict(0, KEY, Operation::Delete).unwrap();
-        let is_over = |world: &World| !is_reported(world) && elements_on_disks(world).is_empty();
-        assert!(world.run_until(ms(180_000), is_over), "{mode:?}");
+    let (mut world, _) = diverged();
+    world.reconnect();
+    world.run(ms(45_000));
+    for read in [2, 3] {
+        let level = Level { read: Some(read), ..Level::default() };
+        assert!(world.request(0, KEY, Operation::Get, level).unwrap().entry.is_some());
     }
+    assert_eq!(world.count(|stats| stats.malformed_packets), 0);
+    assert_eq!(elements_on_disks(&world).len(), MEMBERS);
+    assert!(is_reported(&world));
+
+    world.strict(0, KEY, Operation::Delete).unwrap();
+    let is_over = |world: &World| !is_reported(world) && elements_on_disks(world).is_empty();
+    assert!(world.run_until(ms(180_000), is_over));
 }
 
 /// Also returns the three sides of the cut, each with its owner first.
-fn diverged(mode: Mode) -> (World, Vec<Vec<usize>>) {
+fn diverged() -> (World, Vec<Vec<usize>>) {
     let config = Config { hints: false, ..Config::default() };
-    let mut world = World::cluster_with(mode, 1, config, MEMBERS, 0);
+    let mut world = World::cluster(1, config, MEMBERS, 0);
     (0..MEMBERS).for_each(|member| world.isolate(&[member]));
     (0..MEMBERS).for_each(|member| add(&mut world, member, member as u8));
 

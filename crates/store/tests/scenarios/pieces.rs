@@ -13,7 +13,7 @@ use tidings_sweep::sized;
 
 use crate::clients::{READ_ONE, SLOPPY};
 use crate::scenario::config;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 const KEY: &str = "large";
@@ -40,13 +40,7 @@ fn remove(numbers: Range<usize>) -> Edit {
 
 /// It splits above 20 fields, and the key has so many. It also returns the owners.
 fn small_world(seed: u64, fault: Option<Fault>, count: usize) -> (World, [usize; 3]) {
-    let mut world = World::cluster_with(
-        Mode::with_order(),
-        seed,
-        Config { split_above: 20, ..config(fault) },
-        3,
-        0,
-    );
+    let mut world = World::cluster(seed, Config { split_above: 20, ..config(fault) }, 3, 0);
     world.edit(GUEST, STRICT, assign(0..count, "old")).unwrap();
     world.run(ms(100));
     let owners = world.owners(KEY.as_bytes()).try_into().unwrap();
@@ -109,7 +103,7 @@ const VALUE: &str = "sixteen bytes...";
 #[test]
 #[ignore = "costly"]
 fn a_change_among_a_hundred_thousand_fields_costs_no_more_than_among_a_hundred() {
-    let mut world = World::cluster_with(Mode::with_order(), 1, Config::default(), 3, 0);
+    let mut world = World::cluster(1, Config::default(), 3, 0);
     world.edit(GUEST, STRICT, assign(0..100, VALUE)).unwrap();
     let small = world.cost();
     for first in (0..100_000).step_by(12_500) {
@@ -126,7 +120,7 @@ fn a_change_among_a_hundred_thousand_fields_costs_no_more_than_among_a_hundred()
 
 #[test]
 fn bulk_loads_take_turns_in_short_batches_but_a_transaction_stays_whole() {
-    let mut world = World::cluster_with(Mode::with_order(), 1, Config::default(), 3, 0);
+    let mut world = World::cluster(1, Config::default(), 3, 0);
     let value = "x".repeat(300);
     for first in [0, 1000] {
         world.edit(GUEST, STRICT, assign(first..first + 1000, &value)).unwrap();
@@ -169,12 +163,18 @@ fn an_addition_beyond_the_limit_is_refused_at_every_level() {
 }
 
 #[test]
-fn a_record_from_before_ordering_is_split_by_its_next_change_and_keeps_its_deadline() {
+fn a_stored_record_that_is_too_large_is_split_by_its_next_change_and_keeps_its_deadline() {
     for level in [STRICT, SLOPPY] {
-        let mut world = World::cluster_with(Mode::Unordered, 1, Config::default(), 3, 0);
+        let config = Config { split_above: usize::MAX, ..Config::default() };
+        let mut world = World::cluster(1, config, 3, 0);
         world.edit(0, STRICT, assign(0..2000, "old")).unwrap();
         world.strict(0, KEY, Operation::Expire(Lifetime::For { ms: 60_000 })).unwrap();
-        world.decide(world.ring().advanced().with_ordering(true).into());
+        world.finish_commits();
+        world.config = Config::default();
+        for node in 0..3 {
+            world.crash(node);
+            world.start(node);
+        }
         world.run(ms(2000));
         assert!(!world.is_split(0));
         assert_eq!(world.edit(1, level, remove(0..1)), Ok(1));

@@ -8,24 +8,13 @@ use tidings_sweep::{chosen_seeds, is_quick, sized, soak};
 
 use crate::history::Call;
 use crate::scenario::Scenario;
-use crate::world::Mode;
 
 const OUTDATED: &str = "nodes that discard outdated records";
 const CONFLICTS: &str = "keys that end with a conflict";
 
 #[test]
 fn random_scenarios_break_no_rule() {
-    sweep(|seed| Scenario::new(seed, None, Mode::Unordered), 19);
-}
-
-#[test]
-fn random_scenarios_with_ordering_break_no_rule() {
-    sweep(|seed| Scenario::new(seed, None, Mode::Ordered), 23);
-}
-
-#[test]
-fn random_scenarios_with_linearizable_slots_break_no_rule() {
-    sweep(|seed| Scenario::new(seed, None, Mode::Linearizable), 23);
+    sweep(|seed| Scenario::new(seed, None), 23);
 }
 
 #[test]
@@ -70,7 +59,7 @@ fn sweep(new: fn(u64) -> Scenario, expected: usize) {
 #[test]
 fn a_seed_always_gives_the_same_history() {
     let run = || {
-        let mut scenario = Scenario::new(7, None, Mode::Linearizable);
+        let mut scenario = Scenario::new(7, None);
         scenario.run();
         let calls: Vec<_> = scenario.history.calls.values().map(Call::to_string).collect();
         (calls, scenario.world.bytes_sent)

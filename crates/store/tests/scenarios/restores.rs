@@ -15,7 +15,7 @@ use tidings_store::{Config, Fault};
 use tidings_sweep::sized;
 
 use crate::scenario::config;
-use crate::world::{Content, Mode, World, ms};
+use crate::world::{Content, World, ms};
 use crate::{bytes, text};
 
 #[test]
@@ -71,7 +71,7 @@ fn a_node_without_roles_is_not_left_alone_with_a_ring_that_a_restore_has_undone(
 
 #[test]
 fn a_former_owner_that_returns_just_before_the_owners_vouch_revives_nothing() {
-    let mut world = World::cluster_with(Mode::Ordered, 0, config(None), 3, 1);
+    let mut world = World::cluster(0, config(None), 3, 1);
     let owners = [1, 2, 3];
     world.set(1, "key", "value").unwrap();
     world.finish_commits();
@@ -241,7 +241,7 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
         assert_eq!(run(None, errors_ms), Ok(text("value")));
 
         // In the order, a write is not stamped below the fence after so slight an error.
-        if Mode::of_environment() != Mode::Linearizable || errors_ms[0] == 0 {
+        if errors_ms[0] == 0 {
             assert_eq!(run(Some(Fault::ForgetsFresh), errors_ms), Ok(None));
         }
     }
@@ -250,7 +250,7 @@ fn a_write_after_a_restore_survives_although_a_wrong_clock_has_stamped_it_below_
 #[test]
 fn a_batch_that_a_snapshot_has_not_written_yet_revives_no_deleted_key() {
     let key = "{a}deleted";
-    let mut world = World::cluster_with(Mode::Linearizable, 1, config(None), 3, 0);
+    let mut world = World::cluster(1, config(None), 3, 0);
     world.set(3, "{a}first", "value").unwrap();
     world.run(ms(100));
 

@@ -12,7 +12,7 @@ use tidings_store::{Config, Fault};
 use crate::clients::Clients;
 use crate::history::History;
 use crate::rules::{self, Findings};
-use crate::world::{Content, Mode, World, ms};
+use crate::world::{Content, World, ms};
 
 pub(crate) struct Scenario {
     pub(crate) world: World,
@@ -68,26 +68,25 @@ pub(crate) fn config(fault: Option<Fault>) -> Config {
 }
 
 impl Scenario {
-    pub(crate) fn new(seed: u64, fault: Option<Fault>, mode: Mode) -> Scenario {
+    pub(crate) fn new(seed: u64, fault: Option<Fault>) -> Scenario {
         let mut config = config(fault);
 
         // The clients' values are small, so no batch would be replaced in an idle partition.
         if fault.is_none() && seed % 3 == 1 {
             config.large_batch_bytes = 1;
         }
-        Scenario::with(seed, config, mode)
+        Scenario::with(seed, config)
     }
 
     /// Sets and hashes are split as soon as they have one to three elements.
     pub(crate) fn splitting(seed: u64) -> Scenario {
-        let mode = if seed.is_multiple_of(2) { Mode::Ordered } else { Mode::Linearizable };
-        Scenario::with(seed, Config { split_above: seed as usize % 3, ..config(None) }, mode)
+        Scenario::with(seed, Config { split_above: seed as usize % 3, ..config(None) })
     }
 
-    fn with(seed: u64, config: Config, mode: Mode) -> Scenario {
+    fn with(seed: u64, config: Config) -> Scenario {
         let mut rng = Rng::from_u64(!seed);
         let members = [3, 3, 3, 4, 4, 5, 5, 6, 7][rng.index(9)];
-        let mut world = World::cluster_with(mode, seed, config, members, (7 - members).min(2));
+        let mut world = World::cluster(seed, config, members, (7 - members).min(2));
         world.network.loss = [0.0, 0.0, 0.01, 0.05][rng.index(4)];
         world.network.late = [0.0, 0.01, 0.05][rng.index(3)];
         world.network.lag = ms([0, 300, 2000][rng.index(3)]);
@@ -99,8 +98,7 @@ impl Scenario {
             2 => Loss::Damage(None),
             _ => Loss::None,
         };
-        let (mut history, events, repairs): (History, _, _) = Default::default();
-        history.ledger.has_plain_calls = mode == Mode::Linearizable;
+        let (history, events, repairs) = Default::default();
         let (clocks, victim) = (clocks[rng.index(5)], rng.index(members));
         if seed % 3 == 2 && world.config.fault.is_none() {
             for machine in &world.machines {
@@ -289,7 +287,7 @@ impl Scenario {
             None => (history.has_wiped, world.machines[*victim].id) = (true, None),
         }
         (*disk.content(), *loss) = (content.unwrap_or_default(), Loss::Done);
-        history.knows_rollback = world.orders() && !history.has_wiped && world.rng.chance(0.5);
+        history.knows_rollback = !history.has_wiped && world.rng.chance(0.5);
         world.machines[*victim].assumes_restore = history.knows_rollback;
         world.start(*victim);
         self.note(if self.history.has_wiped { "a disk is wiped" } else { "a disk is rolled back" });

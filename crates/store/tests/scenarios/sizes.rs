@@ -11,7 +11,8 @@ use tidings_store::slot::{Partition, Position};
 use tidings_store::{Bytes, Config};
 
 use crate::bytes;
-use crate::world::{Mode, World, ms};
+use crate::clients::SLOPPY;
+use crate::world::{World, ms};
 
 fn set(value: Value) -> Operation {
     Operation::Set { value, lifetime: Lifetime::Unlimited }
@@ -78,10 +79,9 @@ fn fifty_thousand_keys_of_one_slot_are_copied_scanned_repaired_and_collected() {
 fn what_is_at_a_limit_is_kept_and_what_is_beyond_it_is_refused() {
     let mut world = World::cluster(1, Config::default(), 3, 0);
     let (key, half) = ("k".repeat(KEY_BYTES_MAX), VALUE_BYTES_MAX / 2);
-    let longest = if world.mode == Mode::Linearizable { STRING_BYTES_MAX } else { VALUE_BYTES_MAX };
     let values = |more: usize| {
         [
-            Value::Bytes(filler(longest + more)),
+            Value::Bytes(filler(STRING_BYTES_MAX + more)),
             Value::Set(vec![filler(0), filler(VALUE_BYTES_MAX - 12 + more)]),
             Value::Hash(vec![(filler(0), filler(0)), (filler(half), filler(half - 12 + more))]),
         ]
@@ -105,10 +105,11 @@ fn what_is_at_a_limit_is_kept_and_what_is_beyond_it_is_refused() {
 }
 
 #[test]
-fn an_edit_beyond_a_limit_changes_nothing() {
-    // With ordering, the set would be split. `pieces` tests that limit.
-    let mut world = World::cluster_with(Mode::Unordered, 1, Config::default(), 3, 0);
-    let mut edit = |key, edit| world.strict(3, key, Operation::Edit(edit)).map(|it| it.number);
+fn a_sloppy_edit_beyond_a_limit_changes_nothing() {
+    // In the order, the set would be split. `pieces` tests that limit.
+    let mut world = World::cluster(1, Config::default(), 3, 0);
+    let mut edit =
+        |key, edit| world.request(3, key, Operation::Edit(edit), SLOPPY).map(|it| it.number);
     let (first, second) = (filler(VALUE_BYTES_MAX / 2), filler(VALUE_BYTES_MAX / 2 + 1));
     assert_eq!(edit("set", Edit::Insert(vec![first.clone()])), Ok(1));
     assert_eq!(edit("set", Edit::Insert(vec![second.clone()])), Err(EditError::TooLarge.into()));

@@ -8,7 +8,7 @@ use tidings_store::record::Edit;
 use tidings_store::{Config, Fault};
 
 use crate::bytes;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 
 const SLOW: usize = 0;
 const GUEST: usize = 3;
@@ -144,7 +144,7 @@ fn a_silent_leader_is_replaced_after_an_overload_and_quickly_once_that_is_long_a
 /// The first owners of [`KEYS`] have their ballots.
 fn cluster(seed: u64, fault: Option<Fault>) -> World {
     let config = Config { fault, ..Config::default() };
-    let mut world = World::cluster_with(Mode::Linearizable, seed, config, 3, 0);
+    let mut world = World::cluster(seed, config, 3, 0);
     work(&mut world, 0..100, ms(6000));
     world
 }

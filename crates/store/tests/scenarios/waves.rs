@@ -5,7 +5,7 @@ use tidings_store::io::{Command, Level, Lifetime, Operation};
 use tidings_store::record::Value;
 
 use crate::bytes;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 
 const SHORT: Lifetime = Lifetime::For { ms: 1000 };
 
@@ -136,7 +136,7 @@ fn vouching_fetches_no_slot_for_a_tombstone_that_an_owner_has_missed() {
 fn vouching_fetches_no_slot_for_writes_on_their_way_and_holds_up_no_client() {
     let config =
         Config { merkle_repair: false, upkeep: ms(500), gathering: ms(0), ..Config::default() };
-    let mut world = World::cluster_with(Mode::Linearizable, 1, config, 3, 0);
+    let mut world = World::cluster(1, config, 3, 0);
 
     for number in 0..1500 {
         let began = world.now;
@@ -149,12 +149,12 @@ fn vouching_fetches_no_slot_for_writes_on_their_way_and_holds_up_no_client() {
 }
 
 fn cluster(seed: u64) -> World {
-    World::cluster_with(Mode::Linearizable, seed, Config::default(), 3, 0)
+    World::cluster(seed, Config::default(), 3, 0)
 }
 
 fn without_repair() -> World {
     let config = Config { hints: false, merkle_repair: false, ..Config::default() };
-    World::cluster_with(Mode::Unordered, 1, config, 3, 0)
+    World::cluster(1, config, 3, 0)
 }
 
 fn delete_without(world: &mut World, key: &str, absent: usize) {

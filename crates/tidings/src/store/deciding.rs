@@ -19,6 +19,7 @@ pub(super) struct Decider {
 }
 
 /// Decides the steps of a change, one at a time.
+#[derive(Clone)]
 pub(super) struct Proposals(mpsc::Sender<Arc<Ring>>);
 
 impl Proposals {
@@ -111,7 +112,7 @@ impl Rings for Attached {
             Some(known) => (known, skipped(recoveries)),
             None => (Arc::new(Ring::decode(&in_log?.encoded).ok()?), 0),
         };
-        let next = base.step().map(|_| base.advanced())?;
+        let next = (base.step().is_some() || !base.is_linearizable()).then(|| base.advanced())?;
         Some(for_the_log(&Ring { epoch: next.epoch.saturating_add(skip), ..next }))
     }
 

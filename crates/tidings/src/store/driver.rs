@@ -253,6 +253,13 @@ impl Driver {
                 tracing::info!("the store follows epoch {}: {step}", ring.epoch);
                 self.attached.follow(&ring);
                 self.attached.inbox.push(Arrival::Members);
+                if !ring.is_linearizable() {
+                    self.gossip.migrate(
+                        ring.clone(),
+                        self.attached.clone(),
+                        self.proposals.clone(),
+                    );
+                }
                 self.gossip.spread(ring);
             }
             Output::Propose(ring) => self.proposals.propose(ring),

@@ -32,7 +32,7 @@ pub enum Error {
     /// The count would not fit into 64 bits.
     #[error("{}", EditError::Overflow)]
     Overflow,
-    /// The set or the hash would be larger than 32 MiB, or than 512 KiB without ordering.
+    /// The set or the hash would be larger than 32 MiB.
     #[error("{}", EditError::TooLarge)]
     TooLarge,
     /// The node has stopped.
@@ -41,7 +41,7 @@ pub enum Error {
     /// The owners do not know the [token](crate::Builder::token), or it lacks the right.
     #[error("{0}")]
     Forbidden(String),
-    /// The request has a condition, and the ring has no [ordering](super::Change::ordering).
+    /// The stored ring is not linearizable yet. Its members change that through the Raft log.
     #[error("{}", io::Error::OrderingOff)]
     OrderingOff,
 }

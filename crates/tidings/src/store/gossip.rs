@@ -13,11 +13,11 @@ use tidings_store::slot::slot_of;
 use tokio::time::sleep;
 use tracing::Instrument;
 
-use super::Attached;
-use super::deciding::for_the_log;
+use super::deciding::{Proposals, for_the_log};
 use super::inbox::Arrival;
 use super::links::{MEETING_TIME, is_live};
 use super::options::WEIGHT_MAX;
+use super::{Attached, migration};
 use crate::consensus::{Rejections, publish_ring};
 use crate::driver::DriverRequest;
 use crate::driver::WeakHandle;
@@ -49,10 +49,7 @@ impl Gossip {
         let (link, Some(weight)) = (self.link.clone(), self.weight) else { return };
         let offering = async move {
             loop {
-                match link
-                    .announce(STORE_TAG, Some(format!("{id} {weight} {DATABASES} {ORDERING}")))
-                    .await
-                {
+                match link.announce(STORE_TAG, Some(format!("{id} {weight} {MARKS}"))).await {
                     Ok(()) | Err(Error::Stopped) => return,
                     Err(error) => tracing::warn!("this node cannot offer its store: {error}"),
                 }
@@ -76,6 +73,13 @@ impl Gossip {
             }
         };
         self.tasks.spawn(spreading.in_current_span());
+    }
+
+    pub(super) fn migrate(&self, ring: Arc<Ring>, attached: Arc<Attached>, proposals: Proposals) {
+        if self.weight.is_some() {
+            let migrating = migration::run(ring, self.link.clone(), attached, proposals);
+            self.tasks.spawn(migrating.in_current_span());
+        }
     }
 
     pub(super) fn report(&self, trouble: Trouble) {
@@ -141,11 +145,6 @@ pub(super) fn offer_of(view: &View<'_>, member: &Member) -> Option<ring::Member>
     })
 }
 
-/// Whether the node offers a store of a release that lacks a feature.
-pub(super) fn lacks(member: &Member, feature: &str) -> bool {
-    member.tag(STORE_TAG).is_some_and(|offer| !offer.split(' ').any(|word| word == feature))
-}
-
 fn in_words(overstep: Overstep) -> (&'static str, &'static str) {
     let no_store = "its certificate lacks the role store";
     match overstep {
@@ -175,9 +174,8 @@ async fn follow_round_trips(link: WeakHandle, attached: Arc<Attached>) {
     }
 }
 
-/// The words in an offer for the features of its release.
-pub(super) const DATABASES: &str = "db";
-pub(super) const ORDERING: &str = "order";
+/// Without these words in an offer, release 0.8 would found a store without databases and ordering.
+const MARKS: &str = "db order";
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 const SPREADING_TIME: Duration = Duration::from_secs(10);
 const ROUND_TRIP_PAUSE: Duration = Duration::from_secs(10);

@@ -21,10 +21,9 @@ use crate::signatures::Role;
 
 /// The keys of the store: a handle that is cheap to clone, and keeps its node running.
 ///
-/// A key has at most 4 KiB, and a value or a change at most 512 KiB. Plain bytes may have 1.5 MiB in
-/// [linearizable](super::Change::linearizable) slots. With
-/// [ordering](super::Change::ordering), a set or a hash can grow to 32 MiB. A request ends within
-/// 3 s, unless it needs much of such a value. Beyond 512 KiB, a read of it does not show one moment.
+/// A key has at most 4 KiB, and a value or a change at most 512 KiB. Plain bytes may have 1.5 MiB,
+/// and a set or a hash can grow to 32 MiB. A request ends within 3 s, unless it needs much of such
+/// a value.
 #[derive(Clone)]
 pub struct Store {
     pub(super) node: Handle,
@@ -104,7 +103,7 @@ impl Store {
     /// did. The key then expires after `lifetime`, or stays for `None`.
     ///
     /// Of concurrent calls that change the same expected value, one succeeds. This needs
-    /// [ordering](super::Change::ordering), and a handle with strict majorities.
+    /// a handle with strict majorities.
     ///
     /// ```
     /// # async fn report(store: tidings::store::Store) -> Result<(), tidings::store::Error> {
@@ -165,8 +164,8 @@ impl Store {
         self.get(key).await?.map_or(Ok(0), |bytes| record::integer(&bytes).ok_or(Error::NotInteger))
     }
 
-    /// Adds to a counter, and yields the new count. Concurrent calls all count. They may yield the
-    /// same number, unless they are [ordered](super::Change::ordering).
+    /// Adds to a counter, and yields the new count. Concurrent calls all count. Sloppy and weak ones
+    /// may yield the same number.
     pub async fn add(&self, key: impl AsRef<[u8]>, step: i64) -> Result<Written<i64>, Error> {
         let done = self.run(key.as_ref(), Operation::Edit(Edit::Add(step))).await?;
         Ok(Written::of(&done, done.number))

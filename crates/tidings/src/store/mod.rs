@@ -28,14 +28,9 @@
 //!
 //! | level | promise |
 //! |---|---|
-//! | the default | A write is on the disks of a majority of the owners. Each slot is [linearizable](Change::linearizable). |
+//! | the default | A write is on the disks of a majority of the owners. Each slot is linearizable. |
 //! | [`Store::sloppy`] | A request succeeds while one member answers. Reads may be stale. |
 //! | [`Store::read_quorum`], [`Store::write_quorum`] | Reads may be stale unless the two numbers add up to more than the copies. |
-//!
-//! In a store without linearizable slots, a read returns the last acknowledged write, or a concurrent
-//! or later one. Of concurrent calls to [`Store::set`], one wins there. If such a store has
-//! [ordering](Change::ordering), all other writes at the default level are linearizable, among them
-//! [`Store::compare_and_set`]. Otherwise concurrent changes of counters, sets and hashes merge.
 //!
 //! After [`Error::Unknown`], and after its future was dropped, a write may still take effect.
 //!
@@ -46,6 +41,7 @@ mod error;
 mod keys;
 mod large;
 mod options;
+mod paging;
 mod plan;
 mod restoring;
 mod ring;
@@ -62,6 +58,7 @@ mod inbox;
 #[cfg(feature = "disk")]
 mod keeper;
 mod links;
+mod migration;
 mod start;
 
 pub(crate) use self::attachment::{Attached, attach};
@@ -69,6 +66,8 @@ pub use self::error::{Error, RingError};
 #[doc(hidden)]
 pub use self::inbox::Pending;
 pub use self::keys::{Scan, Store};
+#[doc(hidden)]
+pub use self::migration::migration_obstacle;
 pub(crate) use self::options::Options;
 pub use self::plan::{Change, Fate, Plan, PlannedMember, Warning};
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidings_store::Bytes;
-use tidings_store::io::{Command, Entry, Error, Level, Lifetime, Reply};
+use tidings_store::io::{Command, Entry, Error, Lifetime, Reply};
 use tidings_store::key::Key;
 use tidings_store::record::{Edit, Selection, Value};
 use tidings_store::transaction::{Action, If, Reservation, Revision, Transaction, Verdict, Yield};
@@ -42,7 +42,7 @@ struct Growing<'a> {
 /// This exists for the agent, so any release may change it.
 #[doc(hidden)]
 impl Store {
-    /// As [`Store::put`], but it replaces no value, and no field of a hash. It needs ordering.
+    /// As [`Store::put`], but it replaces no value, and no field of a hash.
     pub fn put_if_absent(
         &self,
         key: Key,
@@ -88,7 +88,7 @@ impl Store {
     }
 
     async fn compare(&self, key: &Key, found: Entry, saved: &Value) -> Result<Restored, Error> {
-        Ok(match self.whole(key, Some(found), Level::default()).await? {
+        Ok(match self.pages(key, Some(found)).await? {
             Some(entry) if entry.value == *saved => Restored::Present,
             _ => Restored::Superseded,
         })

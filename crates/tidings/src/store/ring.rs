@@ -4,13 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidings_store::io::{Command, Refusal, Reply, Report, Survey};
+use tidings_store::io::{Command, Reply, Survey};
 use tidings_store::slot::Partition;
-use tokio::time::{Instant, sleep};
 
 use super::deciding::Decider;
-use super::gossip::{DATABASES, ORDERING, lacks, offer_of};
-use super::plan::Releases;
+use super::gossip::offer_of;
 use super::{Attached, Change, Error, Plan, RingError, Status, Store, start};
 use crate::consensus;
 use crate::driver::Handle;
@@ -54,19 +52,9 @@ impl Ring {
                 .filter(|survey| survey.ring.epoch == ring.epoch),
             None => None,
         };
-        let older = self.node.query(|view, _| {
-            [DATABASES, ORDERING].map(|feature| {
-                Vec::from_iter(view.members().filter(|it| lacks(it, feature)).map(|it| it.name))
-            })
-        });
-        let older = older.await.map_err(|error| unavailable(&error))?;
-        let releases = self.releases().await.map_err(|error| unavailable(&error))?;
         let work = move || {
-            change.check_split_values(survey.as_ref())?;
             Plan::new(current.as_deref(), survey.as_ref(), id, &offers, &change)?
-                .with_databases(current.as_deref(), &change, &older[0])?
-                .with_ordering(current.as_deref(), &change, &older[1])?
-                .with_linearizable(current.as_deref(), &change, &releases)
+                .with_databases(current.as_deref(), &change)
         };
         if !shared.host.is_real() {
             return work();
@@ -82,32 +70,15 @@ impl Ring {
     /// keys by themselves, while requests go on; [`Ring::status`] shows how far they are.
     ///
     /// The plan replaces a change that is still copying. An empty one commits nothing.
-    ///
-    /// A plan that turns [linearizable slots](Change::linearizable) off waits up to 20 s for all
-    /// members. After [`RingError::Unavailable`], plan and commit it again, even if it is empty.
     pub async fn commit(&self, plan: &Plan) -> Result<u64, RingError> {
         consensus::of(&self.node).may_change_ring()?;
-        let current = self.current();
-        if current.as_ref().map_or(0, |ring| ring.epoch) != plan.epoch {
+        if self.current().map_or(0, |ring| ring.epoch) != plan.epoch {
             return Err(RingError::Changed);
         }
 
-        let mut epoch = plan.epoch;
-        let mut next = plan.next_ring()?;
-        if let (Some(change), Some(ring)) = (&plan.after_batches, current) {
-            epoch = self.node.hosted(self.end_linearizable(&ring)).await?;
-
-            // The ring has moved on, and the last batches may have split a value.
-            let rest = self.plan(change.clone()).await?;
-            if rest.epoch != epoch || rest.remaining().ne(plan.remaining()) {
-                return Err(RingError::Changed);
-            }
-            next = rest.next_ring()?;
-        }
-
-        match next {
+        match plan.next_ring()? {
             Some(ring) => self.node.hosted(self.decide(ring)).await,
-            None => Ok(epoch),
+            None => Ok(plan.epoch),
         }
     }
 
@@ -131,13 +102,6 @@ impl Ring {
             .await
     }
 
-    async fn releases(&self) -> Result<Releases, Stopped> {
-        let directory = consensus::of(&self.node).directory();
-        let voters = directory.iter().flat_map(|directory| &directory.voters);
-        let names = voters.map(|voter| voter.name.clone()).collect();
-        self.node.query(move |view, _| Releases::of(view, names)).await
-    }
-
     async fn decide(&self, next: tidings_store::ring::Ring) -> Result<u64, RingError> {
         if next.epoch > 1 {
             start::running(&self.node);
@@ -146,42 +110,6 @@ impl Ring {
         let consensus = consensus::of(&self.node).clone();
         let attached = Attached::of(self.node.shared()).clone();
         Decider { consensus, attached }.decide(next).await
-    }
-
-    /// Turns the field off in an epoch of its own, and waits until no acknowledged write is only in
-    /// a pending batch. Returns the epoch at which all members have said so.
-    async fn end_linearizable(&self, ring: &tidings_store::ring::Ring) -> Result<u64, RingError> {
-        let mut off_since = ring.epoch;
-        if ring.is_linearizable() {
-            let mut next = ring.clone().with_linearizable(false);
-            next.epoch += 1;
-            off_since = self.decide(next).await?;
-        }
-
-        let deadline = Instant::now() + BATCHES_WAIT;
-        loop {
-            let survey = self.survey().await;
-            let survey = survey.map_err(|error| RingError::Unavailable(error.to_string()))?;
-            if survey.ring.epoch > off_since && survey.ring.is_linearizable() {
-                return Err(RingError::Changed);
-            }
-
-            let epoch = survey.ring.epoch.max(off_since);
-            let awaited = Vec::from_iter(survey.members.iter().filter_map(|(member, report)| {
-                Some(format!("{} {}", member.name, why_awaited(report, epoch)?))
-            }));
-            if awaited.is_empty() {
-                return Ok(epoch);
-            }
-            if Instant::now() >= deadline {
-                return Err(RingError::Unavailable(format!(
-                    "linearizable slots are off, but some writes may not be applied yet: {}. Start \
-                     those members, or remove them in a commit of its own, and repeat this one",
-                    awaited.join("; ")
-                )));
-            }
-            sleep(SURVEY_PAUSE).await;
-        }
     }
 
     async fn survey(&self) -> Result<Survey, Error> {
@@ -212,44 +140,4 @@ impl fmt::Debug for Ring {
     }
 }
 
-/// `None` once the member has written all its batches from before this epoch.
-fn why_awaited(report: &Result<Report, Refusal>, epoch: u64) -> Option<String> {
-    let report = match report {
-        Err(refusal) => return Some(refusal.to_string()),
-        Ok(report) if report.epoch < epoch => return Some(format!("is at epoch {}", report.epoch)),
-        Ok(report) if !report.is_loaded => return Some(Refusal::Unready.to_string()),
-        Ok(report) => report,
-    };
-
-    let condition = report.condition.0.as_ref()?;
-    if condition.has_disk_failed {
-        return Some(Refusal::Disk.to_string());
-    }
-    let batches = condition.unfinished_batches.0.filter(|&batches| batches > 0)?;
-    Some(format!("has {batches} unfinished batches"))
-}
-
-/// Owners finish their batches within seconds. After this time, the commit fails.
-const BATCHES_WAIT: Duration = Duration::from_secs(20);
-const SURVEY_PAUSE: Duration = Duration::from_millis(100);
 const JOIN_WAIT: Duration = Duration::from_secs(3);
-
-#[cfg(test)]
-mod tests {
-    use tidings_store::io::Condition;
-
-    use super::*;
-
-    #[test]
-    fn a_member_is_awaited_until_it_has_the_epoch_and_no_unfinished_batch() {
-        let why = |epoch, batches: u64| {
-            let condition =
-                Condition { unfinished_batches: batches.into(), ..Condition::default() };
-            let condition = condition.into();
-            why_awaited(&Ok(Report { epoch, is_loaded: true, condition, ..Report::default() }), 5)
-        };
-        assert_eq!(why(4, 0).unwrap(), "is at epoch 4");
-        assert_eq!(why(5, 2).unwrap(), "has 2 unfinished batches");
-        assert_eq!([why(5, 0), why(6, 0)], [None, None]);
-    }
-}

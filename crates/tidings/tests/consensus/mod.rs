@@ -5,6 +5,7 @@ mod cluster;
 mod founding;
 mod indexes;
 mod links;
+mod migration;
 mod node;
 mod pauses;
 mod prefixes;

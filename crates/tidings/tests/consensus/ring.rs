@@ -14,7 +14,7 @@ impl Cluster {
         self.node("x").ring().commit(plan).await
     }
 
-    fn epoch(&self, on: &str) -> u64 {
+    pub(super) fn epoch(&self, on: &str) -> u64 {
         self.node(on).ring().current().map_or(0, |ring| ring.epoch)
     }
 
@@ -158,42 +158,5 @@ async fn after_a_recovery_from_an_older_backup_the_ring_goes_on() {
     cluster.change(Change::new().remove("a")).await;
     let after = cluster.node("d").ring().current().unwrap();
     assert_eq!((after.id, after.epoch), (before.id, before.epoch + 1004));
-    cluster.check_keys("x").await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn ordering_ends_only_after_all_members_have_applied_their_batches() {
-    let mut cluster = Cluster::storing(1).await;
-    let ring = cluster.node("x").ring();
-    assert!(ring.current().unwrap().is_linearizable());
-
-    // The later attempts find the field off, and have to wait all the same.
-    cluster.network.crash("c");
-    pass(10).await;
-    let unordered = Change::new().ordering(false);
-    for change in [unordered.clone(), Change::new().linearizable(false), unordered.clone()] {
-        let refusal = cluster.commit(&cluster.plan(change).await.unwrap()).await.unwrap_err();
-        assert!(refusal.to_string().contains("yet: c does not answer."), "{refusal}");
-
-        let current = ring.current().unwrap();
-        assert!(current.epoch == 2 && current.has_ordering() && !current.is_linearizable());
-    }
-
-    cluster.start_store("c").await;
-    pass(10).await;
-    cluster.change(unordered).await;
-    assert!(!ring.current().unwrap().has_ordering());
-    cluster.check_keys("x").await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn one_commit_turns_ordering_off_and_adds_a_member() {
-    let mut cluster = Cluster::storing(1).await;
-    cluster.start_store("d").await;
-    pass(2).await;
-
-    cluster.change(Change::new().ordering(false)).await;
-    let ring = cluster.node("x").ring().current().unwrap();
-    assert!(!ring.has_ordering() && ring.members().count() == 4);
     cluster.check_keys("x").await;
 }

@@ -195,7 +195,7 @@ async fn real_nodes_serve_each_other_and_free_their_files_when_they_stop() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_concurrent_conditions_one_holds_and_none_runs_without_ordering() {
+async fn of_two_concurrent_conditions_one_holds() {
     let cluster = Cluster::storing(1).await;
     let (a, x) = (cluster.node("a").store(), cluster.node("x").store());
     let (first, second) = tokio::join!(biased; a.compare_and_set("lock", None, "a", None), x.compare_and_set("lock", None, "x", None));
@@ -208,11 +208,6 @@ async fn of_two_concurrent_conditions_one_holds_and_none_runs_without_ordering()
     assert!(!a.compare_and_delete("lock", holder).await.unwrap().outcome);
     assert!(matches!(a.sloppy().compare_and_delete("lock", "next").await, Err(Error::Invalid(_))));
     assert!(a.compare_and_delete("lock", "next").await.unwrap().outcome);
-
-    let ring = cluster.node("a").ring();
-    ring.commit(&ring.plan(Change::new().ordering(false)).await.unwrap()).await.unwrap();
-    pass(2).await;
-    assert_eq!(x.compare_and_set("lock", None, "x", None).await, Err(Error::OrderingOff));
 }
 
 #[tokio::test(start_paused = true)]

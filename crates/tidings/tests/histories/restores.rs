@@ -36,7 +36,7 @@ fn a_restore_that_reads_and_then_writes_is_found() {
 
 #[test]
 fn a_large_hash_becomes_whole_around_the_fields_that_a_client_keeps_writing() {
-    with_each_ring(async |restorer, client| {
+    with_two_seeds(async |restorer, client| {
         let restoring = begin_large(&restorer, large_hash()).await;
         let mut expected =
             BTreeMap::from_iter(names().map(|name| (name.to_vec(), FILLER.to_vec())));
@@ -54,7 +54,7 @@ fn a_large_hash_becomes_whole_around_the_fields_that_a_client_keeps_writing() {
 
 #[test]
 fn a_large_value_adds_nothing_to_one_that_has_taken_its_place() {
-    with_each_ring(async |restorer, client| {
+    with_two_seeds(async |restorer, client| {
         let restoring = begin_large(&restorer, large_set()).await;
         let own = Value::Set(vec![bytes("own")]);
         client.put(bytes(LARGE).into(), own, Lifetime::Unlimited).await.unwrap();
@@ -69,7 +69,7 @@ fn a_large_value_adds_nothing_to_one_that_has_taken_its_place() {
 
 #[test]
 fn a_repeated_restore_finds_its_values() {
-    with_each_ring(async |restorer, _| {
+    with_two_seeds(async |restorer, _| {
         for (key, value) in [("a", large_set()), ("b", large_hash()), ("c", saved(0))] {
             for expected in [Restored::Written, Restored::Present] {
                 assert_eq!(
@@ -160,7 +160,7 @@ async fn check(cluster: &Cluster, key: &str) -> Result<(), Failure> {
     }
 }
 
-/// Three owners and a plain node. Even seeds have linearizable slots.
+/// Three owners and a plain node.
 async fn found(seed: u64) -> Arc<Cluster> {
     let describe = |machine, node: Builder| if machine > 0 { node.store() } else { node };
     let cluster = Cluster::new(Rng::from_u64(seed), 4, Planted::Nothing, Box::new(describe)).await;
@@ -171,13 +171,13 @@ async fn found(seed: u64) -> Arc<Cluster> {
         sleep(PAUSE).await;
     }
 
-    let plan = node.ring().plan(Change::new().linearizable(seed.is_multiple_of(2))).await;
+    let plan = node.ring().plan(Change::new()).await;
     node.ring().commit(&plan.unwrap()).await.unwrap();
     sleep(10 * PAUSE).await;
     cluster
 }
 
-fn with_each_ring(script: impl AsyncFn(Store, Store)) {
+fn with_two_seeds(script: impl AsyncFn(Store, Store)) {
     for seed in [0, 1] {
         let ((), panic) = in_virtual_time(async {
             let cluster = within("is founded", found(seed)).await.unwrap();

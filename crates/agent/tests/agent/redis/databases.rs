@@ -16,7 +16,7 @@ fn databases_stay_off_until_a_commit_and_survive_a_backup() {
     };
     let old = start("old");
     eventually("a log", || command(&old, &["consensus", "init", "a"]).then_some(()));
-    let as_released = ["ring", "commit", "--databases=false", "--ordering=false"];
+    let as_released = ["ring", "commit", "--databases=false"];
     eventually("a ring", || command(&old, &as_released).then_some(()));
     assert!(command(&old, &["ring", "commit"]));
     let mut client = Client::of(&old);
@@ -24,9 +24,6 @@ fn databases_stay_off_until_a_commit_and_survive_a_backup() {
     client.expect(&[("FLUSHDB", "-ERR"), ("KEYS *", "*[k]"), ("SELECT 1", "-ERR DB index")]);
     assert_eq!(old.put("/v1/tidings/store/k?db=1", b"").status, 409);
     assert!(command(&old, &["backup", &path("off")]));
-    assert!(
-        std::fs::read(path("off/store.backup")).unwrap().starts_with(b"tidings store backup 1")
-    );
 
     assert!(command(&old, &["ring", "commit", "--databases"]));
     assert!(!command(&old, &["ring", "commit", "--databases=false"]));
@@ -40,7 +37,7 @@ fn databases_stay_off_until_a_commit_and_survive_a_backup() {
     // A restore makes a new ring, which has the setting of the saved one.
     let new = start("new");
     assert!(command(&new, &["restore", &path("off"), "--yes"]));
-    assert_eq!(new.get("/v1/tidings/ring").json()["linearizable"], false);
+    assert_eq!(new.get("/v1/tidings/ring").json()["databases"], false);
     let restore = || run(&["store", "restore", &path("on"), "--http-addr", &new.http]);
     assert!(one_line_failure(&restore(), 1).contains("ring commit --databases"));
     assert!(command(&new, &["ring", "commit", "--databases"]) && restore().status.success());

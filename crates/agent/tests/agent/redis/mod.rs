@@ -73,8 +73,7 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
     client.wait_for("QUORUM W 3", "+OK");
     client.wait_for("SET ready 1", "+OK");
     let mut client = Client::of(&gateway);
-    client.exec("INCR a; INCR b", "*[:1 :1]");
-    assert!(gateway.get("/metrics").text().contains("redis_split_transactions_total 1\n"));
+    client.check("INCR a -> :1\nINCR b -> :1");
 
     let primaries = |client: &mut Client<_>| {
         let slots = client.ask("CLUSTER SLOTS");

@@ -1,24 +1,23 @@
-//! What the settings allow of transactions, and how they are counted.
+//! Which transactions are refused, and how they are counted.
 
 use super::client::Client;
 use super::refusals::counted;
-use super::{command, lone_store, private_file};
-use crate::support::eventually;
+use super::{lone_store, private_file};
 
 #[test]
-fn what_the_settings_forbid_is_refused_and_counted() {
+fn the_former_setting_gives_a_warning_and_splits_no_transaction() {
     let folder = tempfile::tempdir().unwrap();
-    let file = private_file(folder.path(), "agent.toml", "redis_split_transactions = false");
+    let file = private_file(folder.path(), "agent.toml", "redis_split_transactions = 'parallel'");
     let agent = lone_store(folder.path(), &["--config", &file]);
+    assert!(agent.log().contains("redis_split_transactions has no effect: remove it"));
+
     let client = &mut Client::of(&agent);
     client.wait_for("DEL k", ":0");
     client.exec("INCR a; INCR b", "-CROSSSLOT");
     client.exec("INCR a; INCR {a}b", "*[:1 :1]");
-
-    assert!(command(&agent, &["ring", "commit", "--ordering=false"]));
-    eventually("no ordering", || client.ask("SET a 1 NX").contains("--ordering").then_some(()));
     client.check(
-        "MULTI -> -ERR MULTI is not supported: this store has
+        "QUORUM SLOPPY -> +OK
+        MULTI -> -ERR MULTI is not supported: conditions and transactions need
         INCR a -> -ERR not run
         EXEC -> -EXECABORT
         EVAL s 0 -> -ERR EVAL is not supported
@@ -27,6 +26,4 @@ fn what_the_settings_forbid_is_refused_and_counted() {
         PERSIST a -> :1",
     );
     assert!(counted(&agent, false).starts_with("EVAL 1, EXEC CROSSSLOT 1, MULTI 1"));
-    assert!(command(&agent, &["ring", "commit", "--ordering"]));
-    client.wait_for("GETDEL a", "2");
 }

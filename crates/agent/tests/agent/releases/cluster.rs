@@ -14,8 +14,6 @@ use crate::support::{Agent, eventually};
 const WITHOUT_CLUSTER: [&str; 3] = ["e6569ec", "a6b5372", "bbf1aa3"];
 /// This release had no databases, and its store did not notice that its files were copied.
 const FIRST_CLUSTER: &str = "b62d8c6";
-/// A store of these releases stays without linearizable slots until an operator turns them on.
-const NOT_LINEARIZABLE: [&str; 2] = [FIRST_CLUSTER, "5653cff"];
 const AGES: [&str; 2] = ["early", "late"];
 const CENTURY_MS: u64 = 36_500 * 86_400_000;
 const DAMAGE: [&str; 8] = [
@@ -33,7 +31,6 @@ const DAMAGE: [&str; 8] = [
 fn the_cluster_of_each_release_opens_whole() {
     for (commit, dir) in fixtures() {
         let dir = dir.path();
-        let is_linearizable = !NOT_LINEARIZABLE.contains(&commit);
         for name in ["a", "b", "c"] {
             fs::write(dir.join(name).join("consensus.moved"), "").unwrap();
         }
@@ -57,7 +54,7 @@ fn the_cluster_of_each_release_opens_whole() {
         expect_data(&c, dir);
         expect_offers(&a);
         assert_eq!(read(&a, "/v1/tidings/ring/plan")["databases"], commit != FIRST_CLUSTER);
-        assert_eq!(read(&a, "/v1/tidings/ring/plan")["linearizable"], is_linearizable);
+        assert_eq!(read(&a, "/v1/tidings/ring")["linearizable"], true);
         expect_no_damage(&[&a, &b, &c]);
     }
 }
@@ -106,6 +103,7 @@ fn the_backups_of_each_release_restore_whole() {
         ask(&agent, "ring commit");
         ask(&agent, &format!("store restore {}", path("store.backup")));
         expect_store(&agent, dir.path());
+        assert_eq!(read(&agent, "/v1/tidings/ring")["linearizable"], true);
         ask(&agent, "kv delete --recurse locks/");
         ask(&agent, &format!("snapshot restore {}", path("snapshot.backup")));
         expect_strong_keys(&agent);

@@ -441,7 +441,7 @@ fn store_reasons(asked: &Requirements) -> impl Iterator<Item = String> {
         their reads may be stale";
     let sloppy = (asked.partition == Some(Partition::Available)).then_some(sloppy);
     let order = "store: each slot is linearizable under the default quorums, and transactions are \
-        atomic only within a slot. An older store needs `tidings ring commit --linearizable`";
+        atomic only within a slot";
     let order = (asked.consistency == Consistency::Linearizable).then_some(order);
     [start].into_iter().chain(sloppy).chain(order).map(str::to_owned)
 }

@@ -13,7 +13,7 @@ use self::values::Reader;
 use super::backup;
 use crate::client::Client;
 use crate::progress::Progress;
-use crate::{counted, plain, print_line, warn};
+use crate::{counted, plain, print_line};
 
 /// About so many values are in memory at a time, here and in the server's buffer.
 const PAGE_KEYS: &[u8] = b"256";
@@ -47,7 +47,6 @@ struct Import<'a> {
     total: f64,
     copied: u64,
     refused: u64,
-    has_warned: bool,
 }
 
 pub(super) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
@@ -56,16 +55,7 @@ pub(super) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let databases = databases(&info, flags.shard).map_err(|why| source.failed(why))?;
     let total = databases.iter().map(|it| it.keys as f64).sum();
     let (replaces, progress) = (flags.replace, Progress::new());
-    let mut import = Import {
-        agent,
-        source,
-        replaces,
-        progress,
-        total,
-        copied: 0,
-        refused: 0,
-        has_warned: false,
-    };
+    let mut import = Import { agent, source, replaces, progress, total, copied: 0, refused: 0 };
     // Database 0 comes last, so a store without the others fails before anything is written.
     let ended = databases.iter().rev().try_for_each(|database| import.copy(database));
     import.progress.erase();
@@ -137,12 +127,6 @@ impl Import<'_> {
             let outcome = backup::write(self.agent, &query, part).map_err(|stop| stop.failure)?;
             self.copied += outcome.restored;
             outcome.refused.iter().for_each(|text| self.refuse(text));
-
-            if let Some(warning) = outcome.warning.filter(|_| !self.has_warned) {
-                self.has_warned = true;
-                self.progress.erase();
-                warn(&plain(&warning));
-            }
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tidings::Members;
+use tidings::store::migration_obstacle;
 use tidings_server::verdict::facts::{self, Absent, Need, Tombstones};
 use tidings_store::io::{Condition, Refusal, Report, Survey};
 use tidings_store::ring::{Member, Ring};
@@ -42,10 +43,14 @@ pub(in crate::native) async fn facts(
         absent: absent.into_values().collect(),
         full: names(|it| condition(it).is_some_and(|it| it.room.is_low)),
         failed_disks: names(|it| it.1 == Err(Refusal::Disk)),
+        awaits_migration: !survey.ring.is_linearizable(),
         is_changing: survey.ring.step().is_some(),
         tombstones: survey.members.iter().filter_map(tombstones).collect(),
         ..facts::Ring::default()
     };
+    if facts.awaits_migration {
+        facts.migration_obstacle = app.node.query(|view, _| migration_obstacle(view)).await?;
+    }
     if !facts.absent.is_empty() {
         facts.without_quorum = survey.without_quorum();
         facts.missing_copies = missing_copies(&survey);

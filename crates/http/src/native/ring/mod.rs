@@ -85,17 +85,11 @@ fn current(app: &App) -> Result<Arc<Ring>, ApiError> {
 
 fn change(query: &Query) -> Result<Change, ApiError> {
     // A misspelt `remove` would commit another change than was meant.
-    query.allow_only(&["remove", "copies", "force", "databases", "ordering", "linearizable"])?;
+    query.allow_only(&["remove", "copies", "force", "databases"])?;
     let change = query.all("remove").fold(Change::new(), Change::remove);
     let mut change = change.force(switch(query, "force")?);
     if query.text("databases").is_some() {
         change = change.databases(switch(query, "databases")?);
-    }
-    if query.text("ordering").is_some() {
-        change = change.ordering(switch(query, "ordering")?);
-    }
-    if query.text("linearizable").is_some() {
-        change = change.linearizable(switch(query, "linearizable")?);
     }
     let Some(typed) = query.text("copies") else { return Ok(change) };
     let wrong = |_| ApiError::bad(format!("copies={typed:?}: expected a number such as 3"));
@@ -138,8 +132,8 @@ fn shape(plan: &Plan, committed: Option<u64>, nodes: &Nodes) -> api::Plan {
         copies: plan.copies,
         moves: plan.moves,
         databases: plan.has_databases,
-        ordering: plan.has_ordering,
-        linearizable: plan.is_linearizable,
+        ordering: true,
+        linearizable: true,
         members: members.collect(),
         warnings: storeless.chain(warnings).collect(),
     }

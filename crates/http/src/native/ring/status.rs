@@ -138,7 +138,7 @@ fn shape(survey: &Survey, nodes: &Nodes) -> api::Status {
         copies_wanted: ring.layout.copies_wanted(),
         partitions: PARTITIONS,
         databases: ring.has_databases(),
-        ordering: ring.has_ordering(),
+        ordering: true,
         linearizable: ring.is_linearizable(),
         step: ring.step().map(step_name),
         progress: ring.step().map(|_| progress(ring.epoch, &members)),

@@ -9,12 +9,12 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use tidings::store::{Restored, Store};
+use tidings::store::Restored;
 use tidings_server::api::snapshot::Outcome;
 use tidings_server::api::store::NEXT;
 use tidings_server::backup::store::{BLOCK_BYTES_MAX, Format, Item, Reader, Writer};
 use tidings_server::os;
-use tidings_store::io::{Command, Done, Entry, Error, Level, Lifetime, Operation, Page, Reply};
+use tidings_store::io::{Command, Entry, Error, Level, Lifetime, Page, Reply};
 use tidings_store::key::Key;
 use tidings_store::limits::COLLECTION_BYTES_MAX;
 use tidings_store::record::Value;
@@ -34,16 +34,12 @@ const UPLOAD_BYTES_MAX: usize = BLOCK_BYTES_MAX + COLLECTION_BYTES_MAX;
 const WRITES_MAX: usize = 256;
 const INTERRUPTED: &str =
     "it has changed or expired during its restore, and may hold only a part of the saved value";
-const UNORDERED: &str = "this store has no ordering, so a key that a client creates at the same \
-    moment can be replaced: run `tidings ring commit --ordering` to prevent that";
 
 pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
     query.allow_only(&["from"])?;
     let (mut from, store) = (start_of_part(&query, &format!("the header {NEXT}"))?, store(&app)?);
     let ring = ring(&app)?;
-    let format =
-        if ring.has_databases() || ring.has_ordering() { Format::Second } else { Format::First };
-    let mut part = Writer::new(Vec::new(), format).map_err(ApiError::internal)?;
+    let mut part = Writer::new(Vec::new(), Format::Second).map_err(ApiError::internal)?;
     let (began, mut bytes) = (Instant::now(), 0);
     loop {
         let scan = Command::Scan { from, limit: PAGE_KEYS, level: Level::default() };
@@ -63,7 +59,7 @@ pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Re
                 from = position;
                 break;
             }
-            let entry = store.whole(&key, Some(entry), Level::default()).await.map_err(refusal)?;
+            let entry = store.pages(&key, Some(entry)).await.map_err(refusal)?;
             let Some(Entry { value, deadline_ms, .. }) = entry else { continue };
             bytes += key.bytes.len() + value.bytes();
             part.push(&Item { key, value, deadline_ms }).map_err(ApiError::internal)?;
@@ -99,23 +95,16 @@ pub(super) async fn restore(
         require_databases(&*ring(&app)?)?;
     }
 
-    // Only ordering offers a conditional write, and scripts for other stores must keep working.
-    let reads_first = keeps && !ring(&app)?.has_ordering();
-    let warning = reads_first.then(|| UNORDERED.to_owned());
-
     let create = |key, value, lifetime| store.put_if_absent(key, value, lifetime);
     let replace = |key, value, lifetime| {
         let written = store.put(key, value, lifetime);
         async { written.await.map(|()| Restored::Written) }
     };
 
-    let mut outcome = Outcome { warning, ..Outcome::default() };
+    let mut outcome = Outcome::default();
     while let Some(items) = reader.block().map_err(damaged)? {
         for some in items.chunks(WRITES_MAX) {
-            if reads_first {
-                let absent = absent(&store, some, &mut outcome).await?;
-                write(replace, &absent, origin, &mut outcome).await?;
-            } else if keeps {
+            if keeps {
                 write(create, some, origin, &mut outcome).await?;
             } else {
                 write(replace, some, origin, &mut outcome).await?;
@@ -123,28 +112,6 @@ pub(super) async fn restore(
         }
     }
     json(&outcome, query.pretty())
-}
-
-/// The items whose keys the store lacks. One that it has with the same value counts as restored.
-async fn absent(
-    store: &Store,
-    items: &[Item],
-    outcome: &mut Outcome,
-) -> Result<Vec<Item>, ApiError> {
-    let get = |key| Command::Key { key, operation: Operation::Get, level: Level::default() };
-    let reads = Vec::from_iter(items.iter().map(|item| store.send(get(item.key.clone()))));
-    let mut absent = Vec::new();
-    for (item, read) in items.iter().zip(reads) {
-        let Reply::Done(Done { entry, .. }) = read.await.map_err(refusal)? else {
-            unreachable!("an operation on a key has its own reply")
-        };
-        match store.whole(&item.key, entry, Level::default()).await.map_err(refusal)? {
-            None => absent.push(item.clone()),
-            Some(entry) if entry.value == item.value => outcome.restored += 1,
-            Some(_) => outcome.refused.push(format!("{}: the store has another value", item.key)),
-        }
-    }
-    Ok(absent)
 }
 
 /// From when the deadlines of a restore count.

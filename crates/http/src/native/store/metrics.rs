@@ -1,8 +1,5 @@
 //! The metrics of the store. An agent has them only while its store runs.
 
-use std::sync::atomic::Ordering;
-
-use tidings_server::refused::SPLIT_TRANSACTIONS;
 use tidings_store::io::{Condition, Report, Stats};
 
 use crate::server::App;
@@ -24,9 +21,6 @@ pub(in crate::native) fn metrics(app: &App) -> Vec<Sample> {
         ];
         let of_disk = app.about.offers_store.then(|| gauges(&report));
         samples.extend(of_ring.into_iter().chain(of_disk.into_iter().flatten()).map(gauge));
-        let name = "tidings_redis_split_transactions_total".to_owned();
-        let help = "Transactions that ran slot by slot, and so were not atomic.";
-        samples.push(("counter", name, help, SPLIT_TRANSACTIONS.load(Ordering::Relaxed)));
     }
     samples
 }

@@ -97,9 +97,7 @@ pub(super) fn refusal(error: io::Error) -> ApiError {
     let error = Error::from(error);
     let status = match error {
         Error::Invalid(_) => StatusCode::BAD_REQUEST,
-        Error::WrongKind | Error::NotInteger | Error::Overflow | Error::OrderingOff => {
-            StatusCode::CONFLICT
-        }
+        Error::WrongKind | Error::NotInteger | Error::Overflow => StatusCode::CONFLICT,
         Error::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         Error::Forbidden(_) => StatusCode::FORBIDDEN,
         Error::Busy => StatusCode::TOO_MANY_REQUESTS,

@@ -456,11 +456,6 @@ pub enum Alarm {
         /// The name of the member.
         name: String,
     },
-    /// A Redis transaction over many slots takes so long that its client may send it again.
-    SlowTransaction {
-        /// How many parts run one after another.
-        parts: usize,
-    },
     /// A sorted set in the store is above 80 % of its size limit.
     LargeSortedSet {
         /// The hash slot of its key.
@@ -475,7 +470,7 @@ pub enum Alarm {
 
 impl Alarm {
     #[doc(hidden)]
-    pub const KINDS: usize = 71;
+    pub const KINDS: usize = 70;
 
     /// An alarm that is not raised again for this long has ended, unless its cause is known to last.
     #[doc(hidden)]
@@ -566,7 +561,6 @@ number_kinds! {
     Alarm::PacketLoss { .. } => 65,
     Alarm::LinkCut { .. } => 66,
     Alarm::TransferSlow { .. } => 67,
-    Alarm::SlowTransaction { .. } => 68,
-    Alarm::LargeSortedSet { .. } => 69,
-    Alarm::SortedSetFull { .. } => 70,
+    Alarm::LargeSortedSet { .. } => 68,
+    Alarm::SortedSetFull { .. } => 69,
 }

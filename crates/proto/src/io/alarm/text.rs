@@ -82,7 +82,6 @@ impl Alarm {
         "packet_loss",
         "link_cut",
         "transfer_slow",
-        "slow_transaction",
         "large_sorted_set",
         "sorted_set_full",
     ];
@@ -106,7 +105,6 @@ impl Alarm {
             | Alarm::StoreWaiting { .. }
             | Alarm::StoreConflicts { .. }
             | Alarm::RedisRefused { .. }
-            | Alarm::SlowTransaction { .. }
             | Alarm::LargeSortedSet { .. }
             | Alarm::SortedSetFull { .. }
             | Alarm::Diverged { .. }
@@ -354,9 +352,6 @@ impl Alarm {
             }
             Alarm::RedisRefused { command } => {
                 write!(f, "the Redis port has refused {command}, which it does not support")
-            }
-            Alarm::SlowTransaction { parts } => {
-                write!(f, "a transaction of {parts} parts takes seconds: its client may repeat it")
             }
             Alarm::LargeSortedSet { slot } => {
                 write!(f, "a sorted set in slot {slot} is above 80 % of its size limit")

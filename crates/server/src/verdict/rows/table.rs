@@ -686,6 +686,12 @@ rows! {
         remedy: "upgrade that agent and give it `--strong`. Read and delete the key with `tidings \
             kv get` and `delete`, with `--gossip-only`",
     }
+    STORE_NOT_MIGRATED = "store_not_migrated", Critical, SeenByAll, Own, Nodes {
+        title: "the store waits for the upgrade of its ring",
+        cost: "all requests to the store fail at this agent",
+        remedy: "start most voters and most members of the store, which then upgrade it. If \
+            that does not help, run `tidings consensus status`",
+    }
     STORE_FEW_OWNERS = "store_few_owners", Warning, Announced, Own, Nodes {
         title: "the store has fewer members than its replication factor",
         cost: "nothing fails yet, but its keys survive fewer failures",
@@ -749,16 +755,9 @@ rows! {
     REDIS_REFUSED = "redis_refused", Warning, Announced, Own, Nodes {
         title: "the Redis port has refused a command",
         cost: "the client has got an error, which its framework may hide",
-        remedy: "after CROSSSLOT, give the library a key prefix in braces. Over a limit, store or \
-            ask for less at once. For sorted sets or ordering, run `tidings ring commit \
-            --linearizable`. Otherwise do without that command, or use a Redis server",
-    }
-    SLOW_TRANSACTION = "slow_transaction", Warning, Announced, Own, Nodes {
-        title: "a Redis transaction over many slots is slow",
-        cost: "a client that times out may retry it, so its commands can run several times",
-        remedy: "set `redis_split_transactions = \"parallel\"`, or `parallel_transactions = \
-            true` in `setup.toml`, and restart the agent. If it is set, \
-            send smaller transactions or a plain pipeline",
+        remedy: "after CROSSSLOT, give the library a key prefix in braces, or use a pipeline \
+            without MULTI. Over a limit, store or ask for less at once. Otherwise \
+            do without that command, or use a Redis server",
     }
     LARGE_SORTED_SET = "large_sorted_set", Warning, Announced, Own, Nodes {
         title: "a sorted set is near its size limit",

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use tidings_proto::base::rng::Rng;
 use tidings_proto::state::crdt::Merged;
-use tidings_proto::wire::record::{Bytes, record, variants};
+use tidings_proto::wire::record::{Appended, Bytes, record, variants};
 
 use super::{PIECES, Split};
 use crate::limits::VALUE_BYTES_MAX;
@@ -44,6 +44,8 @@ pub struct Excerpt {
     pub next: usize,
     /// From the read of the head until that of the pieces, the encoded head.
     pub(crate) head: Bytes,
+    /// That of the head before the pieces were read. Each write changes it.
+    pub revision: Appended<u128>,
 }
 
 impl Selection {
@@ -122,7 +124,8 @@ impl Record {
             }
         };
         let count = all.parts().saturating_add(self.size_of_pieces().0);
-        Some((value, split.map(|it| Excerpt { id: it.id(), count, next, head: Bytes::default() })))
+        let (head, revision) = (Bytes::default(), closed.revision().into());
+        Some((value, split.map(|it| Excerpt { id: it.id(), count, next, head, revision })))
     }
 }
 
@@ -165,7 +168,7 @@ const PAGE_BYTES: usize = 128 << 10;
 const PAGE_PARTS: usize = 2048;
 const PAGE_PIECES_UNCOUNTED: usize = 64;
 
-record!(Excerpt { id, count, next, head });
+record!(Excerpt { id, count, next, head, revision });
 variants!(Selection {
     1 Kind, 2 Count, 3 Names(names), 4 Page { from, count }, 5 Sample { count, seed }, 6 Whole,
 });

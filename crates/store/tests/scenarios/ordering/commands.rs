@@ -7,7 +7,6 @@ use tidings_store::access::{Grant, Login, Resolvers};
 use tidings_store::io::{Command, Error, Level, Lifetime, Operation, Reply};
 use tidings_store::limits::VALUE_BYTES_MAX;
 use tidings_store::record::{Edit, EditError};
-use tidings_store::ring::Ring;
 use tidings_store::transaction::{Action, Draft, If, IfDeadline, Revision, Transaction, Verdict};
 
 use super::{COUNT, DELETE, GUEST, KEY, OTHER, cluster, first, guarded, on_key, set};
@@ -118,25 +117,6 @@ fn a_weak_level_is_refused_and_a_higher_one_is_kept() {
     );
     world.crash(c);
     assert!(matches!(world.command(GUEST, all), Err(Error::Unknown(_))));
-}
-
-#[test]
-fn a_key_that_was_deleted_while_ordering_was_off_stays_deleted() {
-    let (mut world, [a, ..]) = cluster(1, Config::default());
-    let turn = |world: &mut World, is_on| {
-        let ring = world.ring();
-        world.decide(
-            Ring { epoch: ring.epoch + 1, ..Ring::clone(&ring) }.with_ordering(is_on).into(),
-        );
-        world.run(ms(100));
-    };
-    assert!(world.acquires(GUEST, "first"));
-    turn(&mut world, false);
-    assert_eq!(world.act(GUEST, DELETE), Err(Error::OrderingOff));
-    assert_eq!(world.strict(GUEST, KEY, Operation::Delete).unwrap().number, 1);
-    world.run(ms(45_000));
-    turn(&mut world, true);
-    assert!(world.has_removed(a) && world.acquires(GUEST, "second"));
 }
 
 #[test]

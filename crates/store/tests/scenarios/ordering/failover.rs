@@ -7,8 +7,8 @@ use tidings_store::slot::Partition;
 use tidings_store::transaction::Action;
 use tidings_store::{Config, Fault};
 
-use super::{GUEST, KEY, cluster_with, first, needs, on_key, plain};
-use crate::world::{Mode, World, ms};
+use super::{GUEST, KEY, cluster, first, needs, on_key, plain};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 const PAGES: usize = 60;
@@ -77,7 +77,7 @@ fn the_empty_batch_keeps_the_receipt_of_a_large_command() {
 /// Writes a page into each of some partitions that one member leads. Returns it, and the keys.
 fn with_pages(fault: Option<Fault>) -> (World, usize, Vec<String>) {
     let config = Config { fault, upkeep: Duration::from_secs(3600), ..Config::default() };
-    let (mut world, [leader, ..]) = cluster_with(Mode::Linearizable, 1, config);
+    let (mut world, [leader, ..]) = cluster(1, config);
 
     let mut keys = Vec::from_iter((0..10 * PAGES).map(|number| format!("page{number}")));
     keys.retain(|key| world.owners(key.as_bytes())[0] == leader);

@@ -7,19 +7,18 @@ use tidings_store::transaction::{Action, If};
 use tidings_store::{Config, Fault};
 
 use super::{COUNT, DELETE, GUEST, KEY, OTHER};
-use super::{command, first, guarded, needs, needs_in, on_key, plain, set};
+use super::{command, first, guarded, needs, on_key, plain, set};
 use crate::clients::{READ_ONE, SLOPPY};
 use crate::text;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 
-const LINEARIZABLE: &[Mode] = &[Mode::Linearizable];
 /// A machine outside the ring, besides the guest.
 const SPARE: usize = 3;
 
 #[test]
 fn a_set_that_fails_during_a_cut_undoes_no_later_command() {
     for (later, expected) in [(COUNT, text("101")), (set("new", If::Present), text("new"))] {
-        needs_in(LINEARIZABLE, &[Fault::SetsBypassOrder], 1, |world, [a, _, c]| {
+        needs(&[Fault::SetsBypassOrder], 1, |world, [a, _, c]| {
             world.set(a, KEY, "100").unwrap();
             world.finish_commits();
             world.isolate(&[c]);
@@ -51,7 +50,7 @@ fn a_strict_write_is_refused_without_effect_once_gossip_lists_too_few_owners() {
 
 #[test]
 fn one_set_takes_effect_once() {
-    needs_in(LINEARIZABLE, &[Fault::SetsBypassOrder], 1, |world, [a, b, c]| {
+    needs(&[Fault::SetsBypassOrder], 1, |world, [a, b, c]| {
         let take = Action::Delete { only: If::Always, gets: true };
         world.set(GUEST, OTHER, "shows the clocks").unwrap();
         world.network.detours.extend([b, c].map(|owner| ((GUEST, owner), ms(100))));
@@ -72,7 +71,7 @@ fn an_unconditional_write_beats_an_earlier_sloppy_one_that_it_has_not_seen() {
         (guarded(None, &[(KEY, set("new", If::Always)), (OTHER, DELETE)]), text("new")),
         (guarded(None, &[(KEY, DELETE), (OTHER, DELETE)]), None),
     ] {
-        needs_in(LINEARIZABLE, &[Fault::DeletesOnlySeen], 1, |world, [a, _, c]| {
+        needs(&[Fault::DeletesOnlySeen], 1, |world, [a, _, c]| {
             world.set(a, KEY, "first").unwrap();
             world.isolate(&[c]);
             world.request(c, KEY, plain("unseen"), SLOPPY).unwrap();
@@ -107,7 +106,6 @@ fn an_interrupted_transaction_is_settled_without_a_further_command() {
 #[test]
 fn a_sole_owner_writes_its_interrupted_batch_without_a_read() {
     let mut world = World::new(0, Config::default(), 1);
-    world.mode = Mode::Linearizable;
     world.form(&[0], 1);
     world.set(0, KEY, "value").unwrap();
 
@@ -126,7 +124,7 @@ fn every_kind_of_read_shows_a_write_that_is_only_in_a_pending_batch() {
     for read in [command(Operation::Get), scan] {
         // Owners bundle their reads, and the guest does not.
         for place in 0..3 {
-            needs_in(LINEARIZABLE, &[Fault::NoHolding], 1, |world, [a, b, c]| {
+            needs(&[Fault::NoHolding], 1, |world, [a, b, c]| {
                 world.leave_unwritten([a, b, c]);
                 world.crash(a);
 
@@ -145,7 +143,7 @@ fn every_kind_of_read_shows_a_write_that_is_only_in_a_pending_batch() {
 
 #[test]
 fn a_weak_read_needs_no_majority_to_settle_a_batch() {
-    needs_in(LINEARIZABLE, &[], 1, |world, [a, b, c]| {
+    needs(&[], 1, |world, [a, b, c]| {
         world.leave_unwritten([a, b, c]);
         world.isolate(&[b]);
         world.request(b, KEY, Operation::Get, READ_ONE).is_ok() && world.get(b, KEY).is_err()
@@ -154,7 +152,7 @@ fn a_weak_read_needs_no_majority_to_settle_a_batch() {
 
 #[test]
 fn an_answered_batch_outlasts_the_next_one_and_the_crash_of_their_leader() {
-    needs_in(LINEARIZABLE, &[Fault::NoWait], 1, |world, [a, b, c]| {
+    needs(&[Fault::NoWait], 1, |world, [a, b, c]| {
         world.leave_unwritten([a, b, c]);
         world.network.cuts.remove(&(a, c));
         world.count_other(a);
@@ -166,7 +164,7 @@ fn an_answered_batch_outlasts_the_next_one_and_the_crash_of_their_leader() {
 
 #[test]
 fn a_read_looks_again_if_a_batch_was_displaced_between_its_answers() {
-    needs_in(LINEARIZABLE, &[Fault::NoSecondLook], 1, |world, [a, b, c]| {
+    needs(&[Fault::NoSecondLook], 1, |world, [a, b, c]| {
         world.leave_unwritten([a, b, c]);
         world.network.cuts.extend([(GUEST, a), (b, a), (b, c), (c, b), (SPARE, a), (SPARE, b)]);
         world.network.detours.insert((GUEST, b), ms(3000));
@@ -199,13 +197,13 @@ fn a_write_to_three_owners_is_a_record_on_three_disks() {
 }
 
 #[test]
-fn an_owner_reports_its_batch_until_it_is_written_after_the_field_is_turned_off() {
-    needs_in(LINEARIZABLE, &[Fault::NeverSettles], 1, |world, [a, b, c]| {
+fn an_owner_reports_its_batch_until_it_is_written_in_a_later_epoch() {
+    needs(&[Fault::NeverSettles], 1, |world, [a, b, c]| {
         let unfinished = |world: &World| {
             world.store(b).report().condition.0.and_then(|condition| condition.unfinished_batches.0)
         };
         world.leave_unwritten([a, b, c]);
-        world.decide(world.ring().abandoning(Vec::new()).with_linearizable(false).into());
+        world.decide(world.ring().abandoning(Vec::new()).into());
         world.run(ms(20));
         assert_eq!(unfinished(world), Some(1));
 
@@ -217,7 +215,7 @@ fn an_owner_reports_its_batch_until_it_is_written_after_the_field_is_turned_off(
 impl World {
     /// Counts from 1 to 2, and gets the answer. The second owner has only accepted that batch, and
     /// the third has not heard of it. Both stay cut off from the leader.
-    fn leave_unwritten(&mut self, [a, b, c]: [usize; 3]) {
+    pub(super) fn leave_unwritten(&mut self, [a, b, c]: [usize; 3]) {
         self.act(a, COUNT).unwrap();
         self.finish_commits();
         self.network.cuts.insert((a, c));

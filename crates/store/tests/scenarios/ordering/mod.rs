@@ -4,6 +4,7 @@ mod commands;
 mod failover;
 mod leaders;
 mod linearizable;
+mod migration;
 mod races;
 mod renewals;
 mod reservations;
@@ -16,7 +17,7 @@ use tidings_store::transaction::{Action, If, Revision, Transaction, Verdict, Yie
 use tidings_store::{Config, Fault};
 
 use crate::bytes;
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 
 const KEY: &str = "{t}key";
 const OTHER: &str = "{t}other";
@@ -26,26 +27,13 @@ const DELETE: Action = Action::Delete { only: If::Always, gets: false };
 
 /// Three members and three spares. It also returns the owners, of which the first leads.
 fn cluster(seed: u64, config: Config) -> (World, [usize; 3]) {
-    cluster_with(Mode::with_order(), seed, config)
-}
-
-fn cluster_with(mode: Mode, seed: u64, config: Config) -> (World, [usize; 3]) {
-    let world = World::cluster_with(mode, seed, config, 3, 3);
+    let world = World::cluster(seed, config, 3, 3);
     let owners = world.owners(KEY.as_bytes()).try_into().unwrap();
     (world, owners)
 }
 
 /// The script holds for all seeds, and fails for one with each of the faults.
 fn needs(faults: &[Fault], seeds: u64, holds: impl Fn(&mut World, [usize; 3]) -> bool) {
-    needs_in(&[Mode::Ordered, Mode::Linearizable], faults, seeds, holds);
-}
-
-fn needs_in(
-    modes: &[Mode],
-    faults: &[Fault],
-    seeds: u64,
-    holds: impl Fn(&mut World, [usize; 3]) -> bool,
-) {
     let first_failure = |fault| {
         let config = Config {
             fault,
@@ -55,9 +43,8 @@ fn needs_in(
             timeout: ms(8000),
             ..Config::default()
         };
-        let mut runs = modes.iter().flat_map(|&mode| (0..seeds).map(move |seed| (mode, seed)));
-        runs.find(|&(mode, seed)| {
-            let (mut world, owners) = cluster_with(mode, seed, config.clone());
+        (0..seeds).find(|&seed| {
+            let (mut world, owners) = cluster(seed, config.clone());
             !holds(&mut world, owners)
         })
     };

@@ -1,15 +1,13 @@
 //! The narrow races of ordered commands. Each goes wrong without its rule.
 
-use tidings_store::io::{Level, Lifetime, Operation, Reply};
+use tidings_store::io::{Command, Level, Lifetime, Operation, Reply};
 use tidings_store::record::Edit;
 use tidings_store::transaction::Action;
 use tidings_store::{Config, Fault};
 
-use super::{
-    COUNT, DELETE, GUEST, KEY, OTHER, cluster, command, first, guarded, needs, on_key, plain,
-};
+use super::{COUNT, DELETE, GUEST, KEY, OTHER, cluster, first, guarded, needs, on_key, plain};
 use crate::clients::{READ_ONE, SLOPPY};
-use crate::world::{Mode, World, ms};
+use crate::world::{World, ms};
 use crate::{bytes, text};
 
 #[test]
@@ -94,9 +92,7 @@ fn a_write_that_all_snapshots_have_only_as_a_batch_survives_a_later_fence() {
 
         owners.into_iter().for_each(|owner| world.crash(owner));
         snapshots.into_iter().for_each(|(owner, snapshot)| world.roll_back(owner, snapshot));
-        if world.mode == Mode::Linearizable {
-            assert!(owners.iter().all(|&owner| world.has_removed(owner)), "a record was written");
-        }
+        assert!(owners.iter().all(|&owner| world.has_removed(owner)), "a record was written");
 
         (0..20).all(|_| {
             let read = world.get(GUEST, KEY);
@@ -136,7 +132,7 @@ fn a_blind_batch_that_is_written_again_takes_no_later_set_for_a_conflict() {
         world.run(ms(4000));
         assert!(world.shadowed().is_empty());
         world.network.cuts.insert((GUEST, b));
-        world.set(GUEST, KEY, "second").unwrap();
+        world.request(GUEST, KEY, plain("second"), READ_ONE).unwrap();
         world.crash(a);
         world.act(b, Action::Get).unwrap();
         world.start(a);
@@ -213,12 +209,13 @@ fn what_a_command_has_seen_on_one_disk_outlasts_that_owner() {
 }
 
 #[test]
-fn a_concurrent_set_is_seen_or_wins() {
+fn a_concurrent_set_outside_the_order_is_seen_or_wins() {
     needs(&[Fault::StampsFromClock], 10, |world, [a, ..]| {
         world.set(GUEST, OTHER, "shows the clocks").unwrap();
         assert!(world.acquires(GUEST, "old"));
         world.network.detours.extend((0..3).map(|owner| ((GUEST, owner), ms(5))));
-        world.submit(GUEST, command(plain("new")));
+        let (key, operation) = (bytes(KEY).into(), plain("new"));
+        world.submit(GUEST, Command::Key { key, operation, level: READ_ONE });
         let moment = world.upto(ms(8));
         world.run(moment);
         world.act(a, Action::Append(bytes("+"))).unwrap();
@@ -255,15 +252,16 @@ fn receipts_move_with_their_partition() {
 
 #[test]
 fn a_delete_that_meets_an_increment_leaves_no_counter_without_a_lifetime() {
-    let flaws = |mode| {
-        let mut world = World::cluster_with(mode, 1, Config::default(), 3, 0);
+    let flaws = |level| {
+        let mut world = World::cluster(1, Config::default(), 3, 0);
         let count = || Operation::Edit(Edit::Add(1));
         let is_flawed = |_: &u32| {
             world.strict(0, KEY, Operation::Delete).unwrap();
             world.strict(0, KEY, count()).unwrap();
             world.strict(0, KEY, Operation::Expire(Lifetime::For { ms: 600_000 })).unwrap();
-            let ids = [(0, Operation::Delete), (1, count())]
-                .map(|(node, it)| world.submit(node, command(it)));
+            let ids = [(0, Operation::Delete), (1, count())].map(|(node, it)| {
+                world.submit(node, Command::Key { key: bytes(KEY).into(), operation: it, level })
+            });
             let [Ok(_), Ok(Reply::Done(done))] = ids.map(|id| world.wait_for(id)) else {
                 panic!("a command has failed")
             };
@@ -271,8 +269,8 @@ fn a_delete_that_meets_an_increment_leaves_no_counter_without_a_lifetime() {
         };
         (0..200).filter(is_flawed).count()
     };
-    assert!(flaws(Mode::Unordered) > 0);
-    assert_eq!(flaws(Mode::with_order()), 0);
+    assert!(flaws(SLOPPY) > 0);
+    assert_eq!(flaws(Level::default()), 0);
 }
 
 #[test]

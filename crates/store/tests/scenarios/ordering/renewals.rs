@@ -3,12 +3,10 @@
 use tidings_store::io::Lifetime;
 use tidings_store::transaction::Action;
 
-use super::{GUEST, KEY, first, needs_in, on_key, plain};
+use super::{GUEST, KEY, first, needs, on_key, plain};
 use crate::clients::SLOPPY;
 use crate::text;
-use crate::world::{Mode, World, ms};
-
-const LINEARIZABLE: &[Mode] = &[Mode::Linearizable];
+use crate::world::{World, ms};
 
 fn touch() -> Action {
     Action::Expire { lifetime: Lifetime::For { ms: 600_000 }, only: Vec::new(), gets: false }
@@ -28,7 +26,7 @@ fn has_deadline(world: &World, node: usize) -> bool {
 
 #[test]
 fn touching_a_large_session_sends_little_also_while_an_owner_is_down() {
-    needs_in(LINEARIZABLE, &[], 3, |world, [a, b, c]| {
+    needs(&[], 3, |world, [a, b, c]| {
         let session = write_session(world, a, "x");
         let before = world.bytes_sent;
 
@@ -47,7 +45,7 @@ fn touching_a_large_session_sends_little_also_while_an_owner_is_down() {
 
 #[test]
 fn an_owner_without_the_value_gets_it_from_an_inherited_renewal() {
-    needs_in(LINEARIZABLE, &[], 6, |world, [a, b, c]| {
+    needs(&[], 6, |world, [a, b, c]| {
         write_session(world, a, "x");
         world.network.cuts.extend([(a, c), (b, c)]);
         let session = write_session(world, a, "y");
@@ -72,7 +70,7 @@ fn an_owner_without_the_value_gets_it_from_an_inherited_renewal() {
 
 #[test]
 fn a_renewal_keeps_its_ballot_if_the_value_changes_after_its_read() {
-    needs_in(LINEARIZABLE, &[], 3, |world, [a, b, c]| {
+    needs(&[], 3, |world, [a, b, c]| {
         write_session(world, a, "x");
         world.set(b, super::OTHER, "shows the clocks").unwrap();
         let ballots = world.count(|stats| stats.ballots);

@@ -5,9 +5,9 @@ use tidings_store::io::{Command, Error, Lifetime, Operation};
 use tidings_store::record::Value;
 use tidings_store::transaction::{Action, If};
 
-use super::{DELETE, GUEST, KEY, command, needs, needs_in, on_key};
+use super::{DELETE, GUEST, KEY, command, needs, on_key};
 use crate::clients::SLOPPY;
-use crate::world::{Mode, ms};
+use crate::world::ms;
 use crate::{bytes, text};
 
 const LIFETIME: Lifetime = Lifetime::For { ms: 3000 };
@@ -110,7 +110,7 @@ fn a_clock_that_is_known_only_from_a_slow_answer_shortens_no_lifetime() {
 fn a_key_that_a_read_has_shown_as_expired_stays_so() {
     for reader in [0, GUEST] {
         let faults: &[_] = if reader == GUEST { &[Fault::ExpiresOutsideOrder] } else { &[] };
-        needs_in(&[Mode::Linearizable], faults, 1, |world, _| {
+        needs(faults, 1, |world, _| {
             world.set(GUEST, KEY, "value").unwrap();
             world.strict(GUEST, KEY, Operation::Expire(LIFETIME)).unwrap();
             world.finish_commits();

@@ -38,8 +38,7 @@ pub(super) fn wait(world: &mut World, history: &mut History) -> Option<String> {
 }
 
 fn look_at_groups(world: &mut World, history: &mut History) -> Option<String> {
-    let groups = if world.orders() { history.ledger.group + 1 } else { 0 };
-    (0..groups).find_map(|group| {
+    (0..=history.ledger.group).find_map(|group| {
         let (event, command) = history.ledger.begin_look(group, moment(world.now));
         let result = world.command(group % world.machines.len(), command);
         history.ledger.end(event, moment(world.now), result.clone());

@@ -41,21 +41,11 @@ pub(crate) struct World {
     /// If present, it receives each packet.
     pub(crate) tap: Option<Vec<(usize, Vec<u8>)>>,
     pub(crate) is_traced: bool,
-    /// That of the first ring.
-    pub(crate) mode: Mode,
     /// The counters of the processes that have ended.
     past_stats: Vec<Stats>,
     unanswered: BTreeSet<u64>,
     events: BTreeMap<(Time, u64), (usize, Event)>,
     last_number: u64,
-}
-
-/// Which writes a ring orders.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum Mode {
-    Unordered,
-    Ordered,
-    Linearizable,
 }
 
 #[derive(Default)]
@@ -111,33 +101,6 @@ pub(crate) const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-impl Mode {
-    /// For the tests that do not choose: `ORDERING=1`, or `ORDERING=linearizable`.
-    pub(crate) fn of_environment() -> Mode {
-        match std::env::var("ORDERING").as_deref() {
-            Ok("linearizable") => Mode::Linearizable,
-            Ok(_) => Mode::Ordered,
-            Err(_) => Mode::Unordered,
-        }
-    }
-
-    /// The same for the tests that need some order.
-    pub(crate) fn with_order() -> Mode {
-        match Mode::of_environment() {
-            Mode::Unordered => Mode::Linearizable,
-            chosen => chosen,
-        }
-    }
-
-    /// The same for the planted faults that only a `SET` outside the order can meet.
-    pub(crate) fn with_unordered_sets() -> Mode {
-        match Mode::of_environment() {
-            Mode::Linearizable => Mode::Ordered,
-            chosen => chosen,
-        }
-    }
-}
-
 impl Machine {
     /// Whether the running commit has a key that begins so.
     pub(crate) fn is_writing(&self, prefix: &[u8]) -> bool {
@@ -168,7 +131,6 @@ impl World {
             last_arrival: Time::ZERO,
             tap: None,
             is_traced: false,
-            mode: Mode::of_environment(),
             past_stats: Vec::new(),
             unanswered: BTreeSet::new(),
             events: BTreeMap::new(),
@@ -177,10 +139,6 @@ impl World {
         (0..=disks).for_each(|node| world.start(node));
         world.run(ms(10));
         world
-    }
-
-    pub(crate) fn orders(&self) -> bool {
-        self.mode != Mode::Unordered
     }
 
     pub(crate) fn trace(&self, text: impl FnOnce() -> String) {

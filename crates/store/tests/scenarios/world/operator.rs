@@ -14,25 +14,12 @@ use tidings_store::ring::{Layout, Member, Ring, StoreId};
 use tidings_store::slot::{PARTITIONS, Partition, Position};
 use tidings_store::{Bytes, Config};
 
-use super::{Content, MemoryDisk, Mode, World, ms};
+use super::{Content, MemoryDisk, World, ms};
 
 impl World {
     /// A world whose first machines are members, with three copies, and ready.
     pub(crate) fn cluster(seed: u64, config: Config, members: usize, spares: usize) -> World {
         let mut world = World::new(seed, config, members + spares);
-        world.form(&Vec::from_iter(0..members), 3);
-        world
-    }
-
-    /// The same for a test that chooses which writes are ordered.
-    pub(crate) fn cluster_with(
-        mode: Mode,
-        seed: u64,
-        config: Config,
-        members: usize,
-        spares: usize,
-    ) -> World {
-        let mut world = World { mode, ..World::new(seed, config, members + spares) };
         world.form(&Vec::from_iter(0..members), 3);
         world
     }
@@ -46,8 +33,7 @@ impl World {
 
     /// Decides the first ring.
     pub(crate) fn form(&mut self, nodes: &[usize], copies: usize) {
-        let ring = Ring::first(1, self.layout(nodes, copies)).with_ordering(self.orders());
-        self.decide(Arc::new(ring.with_linearizable(self.mode == Mode::Linearizable)));
+        self.decide(Arc::new(Ring::first(1, self.layout(nodes, copies))));
         self.run(ms(500));
     }
 

@@ -4,7 +4,7 @@ use tidings_store::Config;
 use tidings_store::io::{Command, Input, Level, Operation};
 use tidings_store::record::{Edit, Selection};
 
-use super::{Mode, World, ms};
+use super::{World, ms};
 
 /// Always the same cluster, with records of each kind and requests under way. So the ids in the
 /// packets of its tap stay valid.
@@ -12,7 +12,6 @@ pub(crate) fn busy_world() -> World {
     let config = Config { upkeep: ms(500), gathering: ms(0), split_above: 0, ..Config::default() };
     let mut world = World::new(1, config, 3);
     world.tap = Some(Vec::new());
-    world.mode = Mode::Linearizable;
     world.form(&[0, 1, 2], 3);
     world.set(0, "{a}plain", "value").unwrap();
     submit_edits(&mut world);

@@ -13,32 +13,6 @@ use crate::store::RingError;
 #[derive(Clone, Copy)]
 struct Offers<'a>(&'a [Member]);
 
-impl Change {
-    /// Only batches write their pieces, and release 0.3 cannot read them.
-    pub(in crate::store) fn check_split_values(
-        &self,
-        survey: Option<&Survey>,
-    ) -> Result<(), RingError> {
-        let ends_ordering = |it: &&Survey| it.ring.has_ordering() && self.ordering == Some(false);
-        for (Member { name, .. }, report) in
-            survey.filter(ends_ordering).iter().flat_map(|it| &it.members)
-        {
-            let Ok(report) = report else { continue };
-            if !report.is_loaded {
-                return Err(RingError::Invalid(format!("{name} is still starting: try again")));
-            } else if let Some(count @ 1..) =
-                report.condition.0.as_ref().and_then(|it| it.split_values.0)
-            {
-                return Err(RingError::Invalid(format!(
-                    "large sets and hashes need ordering, and {name} has the pieces of {count}: \
-                     back them up, delete them, and try again after two minutes"
-                )));
-            }
-        }
-        Ok(())
-    }
-}
-
 impl Plan {
     /// `id` is for a first ring. `survey` has what the members of `current` have reported.
     pub(in crate::store) fn new(
@@ -90,66 +64,25 @@ impl Plan {
         Ok(offers.describe(Some(ring), &layout, Next::Ring(next)))
     }
 
-    /// `older` has the names of the nodes whose release has no databases.
     pub(in crate::store) fn with_databases(
         mut self,
         current: Option<&Ring>,
         change: &Change,
-        older: &[String],
     ) -> Result<Plan, RingError> {
         let were_on = self.has_databases;
-        // A member that was downgraded must not stand in the way of other changes.
-        let matters = |it: &&PlannedMember| !were_on || it.fate == Fate::Joins;
-        let old = self.members.iter().filter(matters).find(|it| older.contains(&it.name));
-        let by_default = were_on || current.is_none() && old.is_none();
-        self.has_databases = change.databases.unwrap_or(by_default);
-        if let Some(PlannedMember { name, .. }) = old.filter(|_| self.has_databases) {
-            let text = format!("{name} runs a release without databases: upgrade it first");
-            return Err(RingError::Invalid(text));
+        self.has_databases = change.databases.unwrap_or(were_on || current.is_none());
+        if were_on && !self.has_databases {
+            return Err(RingError::Invalid("databases cannot be turned off".into()));
         }
-        let databases = true.into();
+
+        let databases = self.has_databases.into();
         match (&mut self.next, current) {
-            _ if self.has_databases == were_on => {}
-            _ if were_on => {
-                return Err(RingError::Invalid("databases cannot be turned off".into()));
-            }
             (Next::Ring(next), _) => next.databases = databases,
-            (Next::Nothing, Some(ring)) => {
+            (Next::Nothing, Some(ring)) if self.has_databases != were_on => {
                 self.next = Next::Ring(Ring { epoch: ring.epoch + 1, databases, ..ring.clone() });
             }
             (Next::Nothing | Next::Later, _) => {}
         }
-        Ok(self)
-    }
-
-    /// `older` has the names of the nodes whose release has no ordering.
-    pub(in crate::store) fn with_ordering(
-        mut self,
-        current: Option<&Ring>,
-        change: &Change,
-        older: &[String],
-    ) -> Result<Plan, RingError> {
-        let was_on = self.has_ordering;
-        let matters =
-            |it: &&PlannedMember| !was_on || matches!(it.fate, Fate::Joins | Fate::Replaced);
-        // The release of a member that is down is not known.
-        let is_doubtful = |it: &&PlannedMember| older.contains(&it.name) || !was_on && !it.is_alive;
-        let old = self.members.iter().filter(matters).find(is_doubtful);
-        let is_on = change.ordering.unwrap_or(was_on || current.is_none() && old.is_none());
-        if let Some(PlannedMember { name, is_alive, .. }) = old.filter(|_| is_on) {
-            return Err(RingError::Invalid(match is_alive {
-                true => format!("{name} runs a release without ordering: upgrade it first"),
-                false => format!("{name} is down, and may lack ordering: start or remove it first"),
-            }));
-        }
-        self.has_ordering = is_on;
-        self.next = match (self.next, current) {
-            (Next::Ring(next), _) => Next::Ring(next.with_ordering(is_on)),
-            (Next::Nothing, Some(ring)) if is_on != was_on => {
-                Next::Ring(Ring { epoch: ring.epoch + 1, ..ring.clone() }.with_ordering(is_on))
-            }
-            (next, _) => next,
-        };
         Ok(self)
     }
 }
@@ -224,11 +157,8 @@ impl Offers<'_> {
             members: all.into_values().filter(|it| !is_renamed(it)).map(planned).collect(),
             moves: before.map_or(0, |before| after.copies_moved_from(before)),
             has_databases: ring.is_some_and(Ring::has_databases),
-            has_ordering: ring.is_some_and(Ring::has_ordering),
-            is_linearizable: ring.is_some_and(Ring::is_linearizable),
             warnings,
             next,
-            after_batches: None,
         }
     }
 
@@ -335,38 +265,6 @@ const OVERLOADED_PERCENT: u64 = 106;
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn ordering_waits_for_members_that_are_older_or_down_and_can_be_turned_off() {
-        let offers = [Member { id: StoreId(1), name: "a".into(), zone: "".into(), weight: 1 }];
-        let next = |ring: Option<&Ring>, offers: &[Member], change: Change, older: &[String]| {
-            let plan =
-                Plan::new(ring, None, 1, offers, &change)?.with_ordering(ring, &change, older)?;
-            plan.next_ring().map(Option::unwrap)
-        };
-        let (on, older) = (|| Change::new().ordering(true), ["a".to_owned()]);
-        assert!(next(None, &offers, Change::new(), &[]).unwrap().has_ordering());
-        let first = next(None, &offers, Change::new(), &older).unwrap();
-        assert!(next(Some(&first), &offers, on(), &older).is_err());
-        assert!(next(Some(&first), &[], on(), &[]).is_err());
-        let second = next(Some(&first), &offers, on(), &[]).unwrap();
-        let third = next(Some(&second), &offers, Change::new().ordering(false), &older).unwrap();
-        assert_eq!([first, second, third].map(|it| it.ordered_since.0), [None, Some(2), None]);
-    }
-
-    #[test]
-    fn databases_wait_for_members_of_an_earlier_release() {
-        let offers = [Member { id: StoreId(1), name: "old".into(), zone: "".into(), weight: 1 }];
-        let plan = |change: Change| {
-            Plan::new(None, None, 1, &offers, &change)?.with_databases(
-                None,
-                &change,
-                &["old".into()],
-            )
-        };
-        assert!(!plan(Change::new()).unwrap().has_databases);
-        assert!(plan(Change::new().databases(true)).unwrap_err().to_string().contains("upgrade"));
-    }
 
     #[test]
     fn force_gives_up_the_lost_new_owners_of_a_ring_that_is_switching() {

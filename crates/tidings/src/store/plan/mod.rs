@@ -1,13 +1,11 @@
 //! A change of the ring as an operator asks for it, and what it would do.
 
-mod linearizable;
 mod making;
 
 use std::fmt;
 
 use tidings_store::ring::Ring;
 
-pub(super) use self::linearizable::Releases;
 use super::RingError;
 
 /// What [`Ring::plan`](super::Ring::plan) should do apart from adding the nodes that offer a store.
@@ -18,8 +16,6 @@ pub struct Change {
     copies: Option<usize>,
     is_forced: bool,
     databases: Option<bool>,
-    ordering: Option<bool>,
-    linearizable: Option<bool>,
 }
 
 /// What a change would do; [`Ring::commit`](super::Ring::commit) does it.
@@ -36,15 +32,9 @@ pub struct Plan {
     pub moves: usize,
     /// Whether the store has [databases](Change::databases) afterwards.
     pub has_databases: bool,
-    /// Whether it has [ordering](Change::ordering) afterwards.
-    pub has_ordering: bool,
-    /// Whether its slots are [linearizable](Change::linearizable) afterwards.
-    pub is_linearizable: bool,
     /// What an operator should know before the commit.
     pub warnings: Vec<Warning>,
     next: Next,
-    /// The change, if the members have to write their pending batches before it.
-    pub(super) after_batches: Option<Change>,
 }
 
 #[derive(Clone, Debug)]
@@ -146,28 +136,9 @@ impl Change {
 
     /// Lets clients of Redis flush, and select other databases than 0. This cannot be undone.
     ///
-    /// By default, a first layout allows that if all members support it, and others change nothing.
+    /// By default, a first layout allows that, and others change nothing.
     pub fn databases(self, are_on: bool) -> Change {
         Change { databases: Some(are_on), ..self }
-    }
-
-    /// Puts the requests that read before they write into one order, which conditions need. A new
-    /// store has it, unless a member runs an earlier release.
-    ///
-    /// Upgrade the nodes outside the ring too: their deletes bypass the order until then. Turn it
-    /// off before a member returns to release 0.3. That turns [`Change::linearizable`] off first.
-    pub fn ordering(self, is_on: bool) -> Change {
-        Change { ordering: Some(is_on), ..self }
-    }
-
-    /// Orders every write with strict majorities, which makes each slot linearizable. It implies
-    /// [ordering](Change::ordering). A new store has it, unless a member or a voter runs an
-    /// earlier release.
-    ///
-    /// Turn it off before a node returns to release 0.4. That commit needs all members, because it
-    /// waits until they have applied the writes that they have accepted.
-    pub fn linearizable(self, is_on: bool) -> Change {
-        Change { linearizable: Some(is_on), ..self }
     }
 
     /// Goes on where the plan would fail with [`RingError::Stuck`]. Writes may be lost then,
@@ -181,12 +152,6 @@ impl Plan {
     /// Whether nothing would change.
     pub fn is_empty(&self) -> bool {
         matches!(self.next, Next::Nothing)
-    }
-
-    /// The names of the members after the change.
-    pub(super) fn remaining(&self) -> impl Iterator<Item = &String> {
-        let remaining = self.members.iter().filter(|member| member.fate != Fate::Leaves);
-        remaining.map(|member| &member.name)
     }
 
     pub(super) fn next_ring(&self) -> Result<Option<Ring>, RingError> {

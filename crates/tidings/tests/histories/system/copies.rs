@@ -277,7 +277,7 @@ impl World {
     fn pending(&self, machine: usize, key: &str) -> Option<Bytes> {
         let first_slot = Partition::of(key.as_bytes()).slots().start;
         let place = [notes::PENDING, first_slot.to_be_bytes()].concat();
-        self.stored(machine, &place).filter(|_| self.is_linearizable)
+        self.stored(machine, &place)
     }
 
     /// For each machine, the record of the key in its pending batch.

@@ -43,7 +43,6 @@ const EXPECTED: &[&str] = &[
     "signatures warn",
     "signatures required",
     "seeds that assume restores",
-    "seeds with linearizable slots",
     "acquisitions",
     "ordered commands",
     "store reads",

@@ -122,7 +122,7 @@ impl World {
         let known = || current.iter().flat_map(|it| it.members()).chain(&offers);
         let is_wanted = |name: &str| members.iter().any(|&it| NAMES[it] == name);
         let unwanted = known().filter(|member| !is_wanted(&member.name));
-        let change = Change::new().ordering(self.orders).linearizable(self.is_linearizable);
+        let change = Change::new();
         let change = unwanted.fold(change, |change, member| change.remove(&*member.name));
         let outcome = match ring.plan(change.force(is_forced)).await {
             // The rules count on three owners.

@@ -27,7 +27,7 @@ impl World {
     /// Reads the groups of this round. The next one gets new keys, and none of this one's excuses.
     pub(super) async fn end_groups(&self, rng: &mut Rng) {
         let (machines, groups) = (self.cluster.remaining(), self.record().ledger.group + 1);
-        for group in (0..groups).filter(|_| self.orders) {
+        for group in 0..groups {
             let look = |ledger: &mut Ledger, now| ledger.begin_look(group, now);
             while !self.order(machines[rng.index(machines.len())], look).await {
                 sleep(PAUSE).await;

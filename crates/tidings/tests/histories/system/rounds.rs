@@ -92,9 +92,7 @@ impl World {
         for machine in cluster.remaining() {
             strong.spawn(Client::new(cluster, machine, group).work());
             store.spawn(self.clone().use_store(machine, cluster.rng()));
-            if self.orders {
-                store.spawn(self.clone().use_order(machine, cluster.rng()));
-            }
+            store.spawn(self.clone().use_order(machine, cluster.rng()));
         }
         let snapshots = tokio::spawn(self.clone().take_snapshots(cluster.rng()));
         within("ends its faults", faults).await?;

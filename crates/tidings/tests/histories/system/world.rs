@@ -27,9 +27,6 @@ pub(super) struct World {
     pub(super) credentials: Arc<Credentials>,
     /// One expiry of certificates waits for the other.
     pub(super) expiry: tokio::sync::Mutex<()>,
-    /// Whether the ring has ordering.
-    pub(super) orders: bool,
-    pub(super) is_linearizable: bool,
     /// A planted fault: the programs own without asking their nodes.
     pub(super) all_sides_own: bool,
     record: Mutex<Record>,
@@ -107,13 +104,8 @@ impl World {
         let cluster = Cluster::new(rng, machines, Planted::Nothing, Box::new(describe)).await;
         cluster.count(label, 1);
         cluster.count("seeds that assume restores", assumes_restores.into());
-        let orders = !seed.is_multiple_of(7);
-        cluster.count("seeds with ordering", orders.into());
-        let is_linearizable = orders && seed % 7 != 6;
-        cluster.count("seeds with linearizable slots", is_linearizable.into());
 
         let mut record = Record { assumes_restores, ..Record::default() };
-        record.ledger.has_plain_calls = is_linearizable;
         record.ledger.has_scripts = seed >= FIRST_WITH_SCRIPTS;
         Arc::new(World {
             all_sides_own,
@@ -121,8 +113,6 @@ impl World {
             cluster,
             credentials,
             expiry: Default::default(),
-            orders,
-            is_linearizable,
             record: Mutex::new(record),
         })
     }

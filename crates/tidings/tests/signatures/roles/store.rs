@@ -97,6 +97,18 @@ async fn a_store_node_can_end_a_step_of_a_change_too_early() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_store_node_can_make_a_stored_ring_linearizable() {
+    let mut cluster = Cluster::founded(3, Require).await;
+    cluster.start_liar("liar", &[Role::Store]).await;
+    let mut stored = cluster.node("a").ring().current().unwrap().advanced();
+    stored.linearizable.0 = None;
+    cluster.on("a").decide_ring(1, decided(&stored)).await.unwrap();
+
+    let next = decided(&stored.advanced());
+    assert_eq!(cluster.on("liar").decide_ring(2, next.clone()).await, Ok(Some(next)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_voter_can_give_a_store_any_ring() {
     let mut cluster = Cluster::founded(4, Require).await;
     cluster.start_liar("liar", &[Role::Voter]).await;
