@@ -51,7 +51,7 @@ def flushes_of(milliseconds: int) -> Iterator[None]:
 
 @contextmanager
 def repeating(port: int, commands: Callable[[int], list[str]]) -> Iterator[list[float]]:
-    """Sends transactions until the end of the block or of the connection, and yields their times."""
+    """Sends transactions until the block or the connection ends, and yields their times."""
     done, seconds = threading.Event(), list[float]()
 
     def repeat() -> None:
@@ -117,7 +117,8 @@ def check_abandoned(port: int, commands: list[str], keys: list[str], flush_ms: i
         time.sleep(2)
         client.socket.settimeout(120)
         client.call("KEYS", "none")  # it waits for the end of a flush
-        require(set(client.call("MGET", *keys)) == {"new"}, f"{commands[0]} has undone later writes")
+        values = set(client.call("MGET", *keys))
+        require(values == {"new"}, f"{commands[0]} has undone later writes")
 
 
 def check_closed_side(port: int) -> None:

@@ -1,4 +1,4 @@
-"""A store that the previous release runs without linearizable slots gets them, and loses nothing."""
+"""A store of the previous release without linearizable slots gets them, and loses nothing."""
 
 from pathlib import Path
 

@@ -344,8 +344,8 @@ fn rehearse(
         }
 
         // The other commands of a transaction must not run without a script that was refused.
-        let refusal =
-            ran.replies.iter().find_map(|it| it.as_ref().err().filter(|it| it.is_refusal()));
+        let mut failures = ran.replies.iter().filter_map(|reply| reply.as_ref().err());
+        let refusal = ran.notes.refusal.as_ref().or_else(|| failures.find(|it| it.is_refusal()));
         if let Some(why) = refusal.filter(|_| queued.job.parts.len() > 1) {
             return Err(errors::discarded(why.clone()));
         }

@@ -83,6 +83,8 @@ pub(super) struct Notes {
     pub(super) bytes: usize,
     /// The last sorted set that has refused members. Its leader never sees that write.
     pub(super) full_sorted_set: Option<Key>,
+    /// The error that has taken back a script, because Redis does not have it.
+    pub(super) refusal: Option<Failure>,
     /// For the audit log: the keys that each script has written without declaring them.
     pub(super) undeclared: Vec<(Identity, BTreeSet<Bytes>)>,
 }

@@ -86,7 +86,11 @@ impl Output {
 
     /// For the replies before a command that runs alone, and may take long.
     pub(super) async fn flush(&mut self, replies: &mut Replies) {
-        poll_fn(|cx| Poll::Ready(self.write_early(cx, replies))).await;
+        poll_fn(|cx| {
+            self.write_early(cx, replies);
+            Poll::Ready(())
+        })
+        .await;
     }
 
     /// After an error, the replies stay, so the next write of the connection ends it. Until then

@@ -2,7 +2,7 @@
 
 use tidings_store::Bytes;
 use tidings_store::io::{Lifetime, Operation};
-use tidings_store::limits::KEY_BYTES_MAX;
+use tidings_store::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX};
 use tidings_store::slot::slot_of;
 use tidings_store::transaction::{Action, Yield};
 
@@ -61,14 +61,31 @@ pub(super) fn plan(run: Run, arguments: &[Bytes]) -> Outcome<(Steps, Answer)> {
         }
         _ => unreachable!("this command has no steps"),
     };
-    // The store would refuse it only after the keys before it have changed.
-    if let Some((key, _)) = steps.iter().find(|(key, _)| key.len() > KEY_BYTES_MAX) {
+    steps.iter().try_for_each(check_limits)?;
+    Ok((steps, answer))
+}
+
+/// The store would refuse such a step only after the keys of other slots have changed.
+fn check_limits((key, action): &(Bytes, Action)) -> Outcome {
+    if key.len() > KEY_BYTES_MAX {
+        let bytes = key.len();
         return Err(over_limit(format!(
-            "a key of {} bytes: expected at most {KEY_BYTES_MAX}",
-            key.len()
+            "a key of {bytes} bytes: expected at most {KEY_BYTES_MAX}"
         )));
     }
-    Ok((steps, answer))
+
+    let (Action::Set { lifetime, .. } | Action::Expire { lifetime, .. }) = action else {
+        return Ok(());
+    };
+    let ms = match *lifetime {
+        Lifetime::For { ms } => ms,
+        Lifetime::Until { wall_ms } => wall_ms.saturating_sub(keys::now().as_millis() as u64),
+        Lifetime::Unlimited | Lifetime::Unchanged => 0,
+    };
+    if ms > LIFETIME_MS_MAX {
+        return Err(over_limit(format!("a lifetime of {ms} ms: expected at most 1,000 years")));
+    }
+    Ok(())
 }
 
 pub(super) fn assignments(command: &str, arguments: &[Bytes]) -> Outcome<Steps> {

@@ -129,7 +129,11 @@ impl Multi {
                 identity.select(database).map_err(discarded)?;
             } else if spec.run.names_key() {
                 identity.authorize_database(identity.database()).map_err(discarded)?;
-                tickets.push(slots.add(session, &identity, spec, arguments, is_resp3).await);
+                match slots.add(session, &identity, spec, arguments, is_resp3).await {
+                    // Redis would have run it, so the others must not run without it.
+                    Err(why) if why.is_refusal() => return Err(discarded(why)),
+                    ticket => tickets.push(ticket),
+                }
             }
             tokio::task::coop::consume_budget().await;
         }

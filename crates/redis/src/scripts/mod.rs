@@ -42,6 +42,7 @@ use crate::{moves, texts};
 const CALL_COST: usize = 200;
 /// About what a message takes in memory besides its bytes.
 const MESSAGE_BYTES: usize = 100;
+const REFUSALS_MAX: usize = 16;
 
 /// The commands of one run of a script.
 struct Calls<'a, 'b> {
@@ -51,8 +52,8 @@ struct Calls<'a, 'b> {
     may_write: bool,
     written_bytes: usize,
     last_failure: Option<Failure>,
-    /// The last failure that Redis would not have had.
-    last_refusal: Option<Failure>,
+    /// The first failures that Redis would not have had, and the last one.
+    refusals: Vec<Failure>,
 }
 
 /// As in Redis, the writes before an error stay. But a script that reaches a limit has no effect.
@@ -82,15 +83,17 @@ pub(crate) fn run(
         may_write,
         written_bytes: 0,
         last_failure: None,
-        last_refusal: None,
+        refusals: Vec::new(),
     };
     let outcome = sandbox.run(script, keys, rest, |lua, given| calls.answer(lua, given));
 
     // The script's author has not expected such an error, so it must not stop the script halfway.
     let refusal = sandbox.fuel.refusal.take();
-    let is_refused = outcome.as_ref().is_ok_and(|end| calls.ends_refused(end, refusal.as_ref()));
+    let ending = outcome.as_ref().ok().and_then(|end| calls.refusal_in(end, refusal.as_ref()));
+    let is_refused = ending.is_some();
     if is_refused {
         calls.written_bytes = 0;
+        calls.scope.notes.refusal = ending;
     }
 
     let outcome = outcome.and_then(|result| match result {
@@ -147,23 +150,28 @@ impl Calls<'_, '_> {
         }
         self.scope.notes.lacking.extend(refusals::of_limit("redis.call", &why));
         if why.is_refusal() {
-            self.last_refusal = Some(why.clone());
+            self.refusals.truncate(REFUSALS_MAX - 1);
+            self.refusals.push(why.clone());
         }
         let text = self.last_failure.insert(why).to_string();
         lua.create_table_from([("err", text)]).map(Value::Table)
     }
 
-    /// Whether the script raises or returns an error that Redis does not have. An error has passed
-    /// through Lua, so only its text tells.
-    fn ends_refused(&self, end: &Result<Value, Raised>, of_sandbox: Option<&Failure>) -> bool {
+    /// The error that the script raises or returns, if Redis does not have it. It has passed through
+    /// Lua, so only its text shows that.
+    fn refusal_in(
+        &self,
+        end: &Result<Value, Raised>,
+        of_sandbox: Option<&Failure>,
+    ) -> Option<Failure> {
         let error = match end {
             Ok(value) => values::error_in(value),
             Err(raised) => {
                 raised.own.as_ref().or(self.last_failure.as_ref()).map(Failure::to_string)
             }
-        };
-        let mut refusals = self.last_refusal.iter().chain(of_sandbox);
-        error.is_some_and(|error| refusals.any(|refusal| error.contains(refusal.text())))
+        }?;
+        let mut refusals = self.refusals.iter().chain(of_sandbox);
+        refusals.find(|refusal| error.contains(refusal.text())).cloned()
     }
 
     fn declares_several_slots(&self) -> bool {

@@ -167,6 +167,13 @@ end
 
 function cjson.decode(text) return native.decode(text) end
 
+for _, name in next, {
+  "decode_invalid_numbers", "decode_max_depth", "encode_invalid_numbers", "encode_keep_buffer",
+  "encode_max_depth", "encode_number_precision", "encode_sparse_array", "new",
+} do
+  cjson[name] = function() error(native.lack("cjson." .. name), 2) end
+end
+
 -- The server
 
 redis = {
@@ -199,11 +206,15 @@ function redis.status_reply(text) return { ok = text } end
 function redis.sha1hex(text) return native.sha1(text) end
 function redis.log(_, text) native.log(tostring(text)) end
 function redis.replicate_commands() return true end
-function redis.set_repl(to) if to ~= 3 then error("only REPL_ALL is supported", 2) end end
-function redis.setresp(version) if version ~= 2 then error("only RESP2 is supported in scripts", 2) end end
+function redis.set_repl(to) if to ~= 3 then error(native.lack("set_repl without REPL_ALL"), 2) end end
+function redis.setresp(version) if version ~= 2 then error(native.lack("setresp(3)"), 2) end end
+
+-- Redis has these, so a script that stops at one of them must leave no write.
+local lacking = { bit = 1, cmsgpack = 1, coroutine = 1, load = 1, loadstring = 1, os = 1, struct = 1 }
 
 setmetatable(_G, {
   __index = function(_, name)
+    if lacking[name] then error(native.lack(name), 2) end
     error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
   end,
   __newindex = function() error("Attempt to modify a readonly table", 2) end,

@@ -13,7 +13,7 @@ use mlua::{
 use tidings_store::Bytes;
 
 use super::{encoding, json, patterns};
-use crate::errors::{Code, Failure, Outcome, over_limit, shown};
+use crate::errors::{Cause, Code, Failure, Outcome, over_limit, shown};
 use crate::texts;
 
 /// A script that reaches one of these three ends, and has no effect.
@@ -205,6 +205,12 @@ impl Sandbox {
         let decode = lua.create_function(move |lua, text| json::decode(lua, &fuel, text))?;
         let fuel = Rc::clone(shared_fuel);
         let encode = lua.create_function(move |lua, value| encoding::encode(lua, &fuel, value))?;
+        let fuel = Rc::clone(shared_fuel);
+        let lack = lua.create_function(move |_, what: String| {
+            let text = format!("'{what}' is not supported in scripts");
+            fuel.refusal.set(Some(Code::Err.because(&text).caused_by(Cause::Unsupported)));
+            Ok(text)
+        })?;
         let line = |lua: &Lua, ()| {
             Ok((1..16).find_map(|level| {
                 lua.inspect_stack(level, |it| {
@@ -220,6 +226,7 @@ impl Sandbox {
         let natives = lua.create_table_from([
             ("find", find),
             ("check", check),
+            ("lack", lack),
             ("line", lua.create_function(line)?),
             ("log", lua.create_function(log)?),
             ("sha1", lua.create_function(|_, it: LuaString| Ok(texts::hash(&it.as_bytes())))?),

@@ -114,13 +114,33 @@ fn an_interrupted_batch_is_uncertain_and_leaves_no_key_without_its_ttl() {
 }
 
 #[test]
+fn a_command_beyond_a_limit_discards_its_batch() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.wait_for("DEL ada", ":0");
+
+    let long_key = format!("SET {} 1", "k".repeat(5000));
+    for beyond in ["SET bob 1 EX 99999999999", "SET bob 1; EXPIREAT bob 99999999999", &long_key] {
+        client.exec(&format!("SET ada 1; {beyond}"), "-EXECABORT");
+        client.check("EXISTS ada bob -> :0");
+    }
+}
+
+#[test]
 fn a_script_that_is_refused_discards_its_transaction() {
     let agent = lone_store(&[]);
     let client = &mut agent.connect();
     client.wait_for("SET ada 100", "+OK");
 
-    client.exec("DECRBY ada 10; EVAL \"redis.call('incrby','bob',10)\" 0", "-EXECABORT");
-    client.check("MGET ada bob -> *[100 $-1]");
+    for script in [
+        "redis.call('incrby','bob',10)",
+        "return redis.pcall('incrby','bob',10)",
+        "error(select(2,pcall(redis.call,'incrby','bob',10)))",
+        "cmsgpack.pack(1)",
+    ] {
+        client.exec(&format!("DECRBY ada 10; EVAL \"{script}\" 0"), "-EXECABORT");
+        client.check("MGET ada bob -> *[100 $-1]");
+    }
     client.exec(
         "EVAL \"redis.call('incrby','{ada}b',10)\" 0; DECRBY ada 10; GET {ada}b",
         "*[$-1 :90 10]",

@@ -52,9 +52,11 @@ fn a_script_reaches_only_its_keys_with_the_rights_of_its_user() {
     assert_eq!(listener.reply(), "*[message c m]");
     client.check("EVAL_RO \"redis.call('incr', 'k')\" 1 k -> -ERR Write");
     client.check("EVAL \"redis.call('mget', unpack(KEYS))\" 2 k k2 -> -CROSSSLOT");
-    for name in "io os debug require dofile loadfile load loadstring newproxy coroutine".split(' ')
-    {
+    for name in "io debug require dofile loadfile newproxy".split(' ') {
         eval(client, &format!("return {name} -> -ERR user_script:1: Script attempted to access"));
+    }
+    for name in ["os", "load", "loadstring", "coroutine"] {
+        eval(client, &format!("return {name} -> -ERR user_script:1: '{name}' is not supported"));
     }
 }
 
@@ -86,6 +88,10 @@ fn a_script_that_ends_with_an_error_that_redis_lacks_has_no_effect() {
     for ending in [
         "redis.call('sadd', 'orders', 'tea') -> -CROSSSLOT",
         "return redis.pcall('sadd', 'orders', 'tea') -> -CROSSSLOT",
+        "local e = redis.pcall('get', 'orders') redis.pcall('lpush', 'l', 1) return e -> -CROSSSLOT",
+        "return bit.band(1, 1) -> -ERR",
+        "redis.setresp(3) -> -ERR",
+        "cjson.encode_sparse_array(true) -> -ERR",
         "local _, why = pcall(redis.call, 'get', 'x') error('no order: ' .. why) -> -ERR",
         "redis.call('lpush', 'k', 'tea') -> -ERR LPUSH is not supported",
         "redis.call('touch', 'k') -> -ERR unknown command",

@@ -140,11 +140,11 @@ fn bad_requests_get_an_error_and_run_nothing() {
     let agent = Agent::start("a", &PORT);
     let mut client = Client::of(&agent);
     client.expect(&[("GET k", "-NOREPLICAS the store has no layout yet"), ("ECHO 'a b'", "a b")]);
-    client.send("*2\r\n$4\r\nECHO\r\n$600000\r\n");
+    client.send("*2\r\n$4\r\nECHO\r\n$1800000\r\n");
     assert!(
-        client.reply().starts_with("-ERR an argument of 600000 bytes: expected at most 524288;")
+        client.reply().starts_with("-ERR an argument of 1800000 bytes: expected at most 1572864 ")
     );
-    client.send("QUIT\r\n".repeat(100_000) + "\r\n");
+    client.send("QUIT\r\n".repeat(300_000) + "\r\n");
     client.expect(&[("PING", "+PONG"), ("QUIT", "+OK")]);
     assert!(client.has_ended());
 
