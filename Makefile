@@ -142,11 +142,11 @@ check-clippy:
 check-docs:
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(LIBRARY) -p tidings-proto --no-deps --features consensus,serde,sites,store,testing
 
-check-api:                  ## the rules for the public API, and that it has all that releases have offered
+check-api:                  ## the rules for the public API, and that it has what the previous release offered
 	./release/api
 	./release/promised.py
 
-check-examples:             ## compiles the examples of all releases
+check-examples:             ## compiles the examples of the previous release
 	./release/examples.py
 
 check-loads:                ## compiles the programs that the benchmarks give to rustc

@@ -80,8 +80,11 @@ tests:
       - {series: 'tidings_members{job="tidings", instance="b", status="alive"}', values: 3 2x19}
       - {series: 'tidings_members{job="tidings", instance="c", status="alive"}', values: 3 3 1x18}
       - {series: 'tidings_members{job="tidings", instance="a", status="failed"}', values: 0 1x19}
+      - {series: 'tidings_expected_losses{job="tidings", instance="a"}', values: 0x20}
       - {series: 'tidings_members{job="tidings", instance="b", status="failed"}', values: 0 1x19}
+      - {series: 'tidings_expected_losses{job="tidings", instance="b"}', values: 0x20}
       - {series: 'tidings_members{job="tidings", instance="c", status="failed"}', values: 0 0 2x18}
+      - {series: 'tidings_expected_losses{job="tidings", instance="c"}', values: 0x20}
       - {series: 'tidings_services{job="tidings", instance="a", status="unavailable"}', values: 0x20}
       - {series: 'tidings_services{job="tidings", instance="b", status="unavailable"}', values: 0x20}
       - {series: 'tidings_services{job="tidings", instance="c", status="unavailable"}', values: 0 0 1x18}
@@ -99,7 +102,9 @@ tests:
       - {series: 'up{job="tidings-eu", instance="b"}', values: 1x20}
       - {series: 'up{job="tidings-eu", instance="c"}', values: 1 0x19}
       - {series: 'tidings_members{job="tidings-eu", instance="a", status="failed"}', values: 0 1x19}
+      - {series: 'tidings_expected_losses{job="tidings-eu", instance="a"}', values: 0x20}
       - {series: 'tidings_members{job="tidings-eu", instance="b", status="failed"}', values: 0 1x19}
+      - {series: 'tidings_expected_losses{job="tidings-eu", instance="b"}', values: 0x20}
       - {series: 'up{job="tidings-us", instance="a"}', values: 1x20}
       - {series: 'up{job="tidings-us", instance="b"}', values: 0x20}
       - {series: 'tidings_members{job="tidings-us", instance="a", status="failed"}', values: 0x20}

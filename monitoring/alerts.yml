@@ -36,12 +36,10 @@ groups:
             If the sides were never one cluster, use `tidings join ADDRESS`.
 
       # A member that stops cleanly has left, not failed. The rule above must come first.
-      # Agents before 0.6 do not count the ordinary losses of autoscaled hosts.
       - alert: TidingsMembersFailed
         expr: |
           floor(quantile by (job) (0.5,
             tidings_members{status="failed"} - ignoring (status) tidings_expected_losses
-              or ignoring (status) tidings_members{status="failed"}
           )) > 0
             unless on (job) ALERTS{alertname="TidingsClusterSplit"}
         for: 2m

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compiles the examples of every release in release/commits, unchanged, against today's library."""
+"""Compiles the examples of the release in release/previous, unchanged, against today's library."""
 
 import json
 import subprocess
@@ -40,10 +40,8 @@ def main() -> None:
     if subprocess.run(ask, cwd=CHECKOUT, capture_output=True, check=False).stdout != b"false\n":
         print("skipped: the old examples come from the history of a complete git clone")
         return
-    flags = libraries()
-    for commit in (CHECKOUT / "release" / "commits").read_text().split():
-        with tempfile.TemporaryDirectory() as folder:
-            check(commit, flags, Path(folder))
+    with tempfile.TemporaryDirectory() as folder:
+        check((CHECKOUT / "release" / "previous").read_text().strip(), libraries(), Path(folder))
 
 
 if __name__ == "__main__":

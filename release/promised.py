@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Fails if the Rust API lacks anything that a release has offered, whatever the version number is.
+"""Fails if the Rust API lacks anything that the previous release has offered, unless the changelog
+lists it under "Removed".
 
 release/promised.txt states that API as one fact per line: a path, a signature, a field, a trait.
-`--record` adds the facts of today's documented API to it, and never removes one.
+`--record` replaces it by the facts of today's documented API.
 
 cargo-semver-checks is not enough here. It neither compares types nor follows re-exports into
 another crate, and many types of `tidings` are those of `tidings-proto`.
@@ -11,6 +12,7 @@ another crate, and many types of `tidings` are those of `tidings-proto`.
 import argparse
 import json
 import os
+import re
 import subprocess
 import tomllib
 from collections.abc import Iterable, Iterator
@@ -185,8 +187,6 @@ class Api:
         match tagged(item["inner"]):
             case "use", {"id": number}:
                 yield from self.exported(*self.find(crate, number), path)
-            case "type_alias", {"type": {"resolved_path": {"id": number}}} if item["deprecation"]:
-                yield from self.exported(*self.find(crate, number), path)
             case "module", {"items": numbers}:
                 if path.startswith("tidings_proto::") and path != "tidings_proto::io":
                     return
@@ -222,16 +222,24 @@ def offered(hidden: bool) -> set[str]:
     return Api(TARGET / "doc").facts() | set(features(CHECKOUT))
 
 
+def unlisted(facts: set[str]) -> list[str]:
+    """The facts that begin with no name from the first column of a table under "Removed"."""
+    section = (CHECKOUT / "CHANGELOG.md").read_text().split("### Removed")[1].split("\n#")[0]
+    cells = " ".join(re.findall(r"^\|(.*?)\|", section, re.MULTILINE))
+    names = "|".join(map(re.escape, re.findall("`(.*?)`", cells)))
+    return sorted(it for it in facts if not re.match(rf"(\w+\.)?({names})($|[ :])", it))
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--record", action="store_true", help="promise today's API too")
+    parser.add_argument("--record", action="store_true", help="promise today's API")
     record = parser.parse_args().record
     promised = set(PROMISED.read_text().splitlines())
-    if broken := sorted(promised - offered(hidden=True)):
-        raise SystemExit("\n  ".join(["FAILED: a release offered this, and it is gone:", *broken]))
+    if broken := unlisted(promised - offered(hidden=True)):
+        raise SystemExit("\n  ".join(["FAILED: this is gone, but not in the changelog:", *broken]))
     if record:
-        PROMISED.write_text("\n".join(sorted(promised | offered(hidden=False))) + "\n")
-    print(f"ok: all {len(promised)} promised facts about the API hold")
+        PROMISED.write_text("\n".join(sorted(offered(hidden=False))) + "\n")
+    print(f"ok: all {len(promised)} promised facts about the API hold, or are listed as removed")
 
 
 if __name__ == "__main__":

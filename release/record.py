@@ -6,7 +6,7 @@ files and backups of a cluster with consensus, a store and signatures become COM
 Those of a site from `tidings setup`, with ACLs and a gateway, become COMMIT-site.tar.gz.
 Each module in STATES adds an archive with a state that a calm cluster does not leave behind.
 
-The commands, flags, settings, routes, metrics and status fields are added to release/offered.txt.
+The commands, flags, settings, routes, metrics and status fields become release/offered.txt.
 This needs root and `nft`, because it drops packets in a network of its own.
 """
 
@@ -72,8 +72,7 @@ def fill(a: Agent, b: Agent) -> None:
     a.run("kv put --ttl 8760h year value")
     a.run("flag set --type integer limit 250")
     a.send("PUT", "/v1/kv/large", bytes(range(256)) * 400)
-    if "--services" in a.run("agent --help"):
-        a.send("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80, "Tags": ["v1"]})
+    a.send("PUT", "/v1/agent/service/register", {"Name": "web", "Port": 80, "Tags": ["v1"]})
     b.kill()  # so that the tombstone stays
     a.run("kv put --ttl 10s expired value")
     a.run("kv delete deleted")
@@ -84,7 +83,7 @@ def commands(agent: Agent, words: str = "") -> Iterator[str]:
     for short, long in re.findall(r"^  (?:(-\w), | {4})(--[\w-]+)", text, re.MULTILINE):
         yield from (f"flag{words} {it}" for it in (short, long) if it not in ("", "-h"))
 
-    # From 0.5 on, the first screen of the help has several commands in a line.
+    # The first screen of the help has several commands in a line.
     listed = agent.run("help --all") if "help --all" in text else text
     for name in re.findall(r"^  ([a-z][a-z-]+)(?: +[A-Z]|$)", listed, re.MULTILINE):
         if name != "help":
@@ -163,7 +162,7 @@ def main(commit: str, binary: str) -> None:
             b = launch(binary, folder / "b", "--join", a.gossip)
             stack.callback(b.kill)
             a.wait_until_ready()
-            lines = {*listed.read_text().splitlines(), *offered(a, commit)}
+            lines = set(offered(a, commit))
             fill(a, b)
         (folder / "written").write_text(str(int(time.time())))
         archive = HERE / "data" / f"{commit[:7]}.tar.gz"

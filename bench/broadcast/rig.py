@@ -98,7 +98,7 @@ class Rig:
     def install(self, binary: Path) -> None:
         shutil.copy(binary, self.binary)
         self.binary.chmod(0o755)
-        keygen = [str(self.binary), "keygen", str(self.keyring)]
+        keygen = [str(self.binary), "keyring", "add", str(self.keyring)]
         subprocess.run(keygen, stdout=subprocess.DEVNULL, check=True)
         shutil.chown(self.keyring, SIDE.user)
 

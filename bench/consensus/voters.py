@@ -118,7 +118,7 @@ class Tidings(Cluster):
         return Path(TIDINGS)
 
     def found(self) -> None:
-        call([self.program, "keygen", self.scratch / "keyring"], capture_output=True)
+        call([self.program, "keyring", "add", self.scratch / "keyring"], capture_output=True)
         super().found()
         for voter in self.voters:
             wait(

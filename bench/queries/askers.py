@@ -30,7 +30,7 @@ class TidingsAsker(Tidings, Asker):
         settings, key = binary.with_name("settings.toml"), binary.with_name("key")
         command = json.dumps(["/bin/sh", "-c", HANDLER])
         settings.write_text(f'[[handlers]]\non = ["query:hello"]\nrun = {command}\n')
-        subprocess.run([binary, "keygen", key], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run([binary, "keyring", "add", key], check=True, stdout=subprocess.DEVNULL)
         for path in (settings, key):
             shutil.chown(path, user, user)
 

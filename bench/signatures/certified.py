@@ -29,7 +29,7 @@ class Authority:
     def __init__(self, place: Place) -> None:
         self.place, self.folder = place, place.binary.with_name("offline")
         self.folder.mkdir(0o700)
-        self.run("keygen", "keyring")
+        self.run("keyring", "add", "keyring")
         self.run("authority", "init")
 
     def run(self, *words: str) -> None:

@@ -217,5 +217,5 @@ def running(*federations: Federation) -> Iterator[Sequence[Federation]]:
 
 def keyring(file: Path) -> str:
     if not file.exists():
-        call([TIDINGS, "keygen", file], stdout=subprocess.DEVNULL)
+        call([TIDINGS, "keyring", "add", file], stdout=subprocess.DEVNULL)
     return str(file)

@@ -109,7 +109,7 @@ class Tidings(Store):
         self.settle()
 
     def make_secrets(self) -> None:
-        call([self.program, "keygen", self.scratch / "keyring"], capture_output=True)
+        call([self.program, "keyring", "add", self.scratch / "keyring"], capture_output=True)
 
     def secret_flags(self, node: Node) -> list[str]:
         return [f"--keyring={self.scratch / 'keyring'}"]

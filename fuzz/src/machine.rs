@@ -593,9 +593,6 @@ fn frames(choices: &mut Choices<'_>) -> Vec<u8> {
         200..232 => Handover { packet, range: Some(MemberRange::ALL) }.put(&mut out),
         232..240 => Handover { packet, range: None }.put(&mut out),
         240..248 => TreeAck { packet, declined: shape >= 244 }.put(&mut out),
-        248..252 => {
-            put_frame(&mut out, kind::BRANCH, |out| out.extend([0; 8].iter().chain(&[0xff; 8])));
-        }
         _ => {}
     }
     for _ in 0..1 + shape % 4 {

@@ -374,7 +374,6 @@ fn roll_calls() -> Samples {
         Request::Prepare(sample_proposal().ballot),
         Request::Accept(sample_proposal()),
         Request::Chosen,
-        Request::Counted(Duration::from_millis(40)),
     ];
     requests.map(|request| body(|out| Call { round: 7, edition, request, origin }.put(out))).into()
 }

@@ -23,10 +23,10 @@ CENTURY = "36500d"  # the longest lifetime of a certificate
 class Cluster:
     def __init__(self, binary: str, folder: Path) -> None:
         self.binary, self.folder = binary, folder
-        issues = [f"issue {name} {ROLES} --service * --lifetime {CENTURY}" for name in "abcd"]
+        issues = [f"issue {name} {ROLES} --service * --ttl {CENTURY}" for name in "abcd"]
         for words in ["init", *issues, "revoke d"]:
             subprocess.run([binary, "authority", *words.split()], cwd=folder, check=True)
-        subprocess.run([binary, "keygen", "keyring"], cwd=folder, check=True)
+        subprocess.run([binary, "keyring", "add", "keyring"], cwd=folder, check=True)
         self.a = self.start("a")
         self.b, self.c = (self.start(name, "--join", self.a.gossip) for name in "bc")
 
@@ -135,8 +135,8 @@ class Cluster:
         for age in ["early", "late"]:
             self.a.send("DELETE", f"{STORE}/{age}/deleted")
         wait_long("the log has a leader", lambda: '"leader":"' in self.a.send("GET", CONSENSUS))
-        for kind, words in [("consensus", "backup"), ("store", "backup"), ("snapshot", "save")]:
-            self.a.run(f"{kind} {words} {kind}.backup")
+        for kind, words in [("consensus", "consensus"), ("store", "store"), ("snapshot", "kv")]:
+            self.a.run(f"{words} backup {kind}.backup")
         self.b.stop()
         self.a.stop()
         (self.folder / "authority.key").unlink()

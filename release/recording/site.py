@@ -65,7 +65,7 @@ class Site:
 
     def found(self, site: str, hosts: dict[str, str], flags: str) -> None:
         listed = " ".join(f"{name}={address}" for name, address in hosts.items())
-        self.setup(f"init {site} {listed} --datacenter {site} --days {DAYS} {flags}")
+        self.setup(f"init {site} {listed} --datacenter {site} --ttl {DAYS}d {flags}")
         for name, address in hosts.items():
             self.start(site, name, address)
         for name in hosts:

@@ -112,7 +112,7 @@ class Machine(Host):
 
 def start_with_consul() -> dict[str, Machine]:
     add_switches()
-    call([TIDINGS, "keygen", "keyring"], stdout=subprocess.DEVNULL)
+    call([TIDINGS, "keyring", "add", "keyring"], stdout=subprocess.DEVNULL)
     hosts = {address: Machine(name, address) for address, name in HOSTS.items()}
     for host in hosts.values():
         host.type("systemctl restart consul")

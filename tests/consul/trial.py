@@ -26,7 +26,7 @@ TRAEFIK = "global:\n  checkNewVersion: false\n"
 
 def start_with_consul() -> dict[str, Machine]:
     add_switches()
-    call([TIDINGS, "keygen", "keyring"], stdout=subprocess.DEVNULL)
+    call([TIDINGS, "keyring", "add", "keyring"], stdout=subprocess.DEVNULL)
     hosts = {address: Machine(name, address) for address, name in HOSTS.items()}
     hosts[PROXY].write("/etc/traefik/traefik.yml", TRAEFIK)
 

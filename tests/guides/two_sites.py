@@ -9,7 +9,7 @@ ADDRESSES |= {f"w{it}": f"10.0.0.1{it}" for it in "1234"}
 
 
 def check_expired_gateway(me: Operator) -> None:
-    me.type("cd pool/authority && tidings authority issue e3.east --lifetime 1s && sleep 2")
+    me.type("cd pool/authority && tidings authority issue e3.east --ttl 1s && sleep 2")
     me.type("scp pool/authority/e3.east.cert root@e3:/etc/tidings/wan.cert")
     me.type("ssh root@e3 systemctl restart tidings")
     wait("e1 names the problem", lambda: "(gateway_off" in me.type("tidings status"), 0.5)

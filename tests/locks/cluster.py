@@ -22,7 +22,7 @@ INSTALLED_SETTINGS = {
 class Cluster:
     def __init__(self, additions: list[dict[str, Any]], secure: bool = True) -> None:
         add_switches()
-        call(["tidings", "keygen", "keyring"], stdout=subprocess.DEVNULL)
+        call(["tidings", "keyring", "add", "keyring"], stdout=subprocess.DEVNULL)
         self.hosts = [Host(name, f"10.0.0.{n}") for n, name in enumerate("abcxyz", 1)]
         self.users, self.voters = self.hosts[:3], self.hosts[3:]
         self.agents = {

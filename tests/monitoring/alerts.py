@@ -231,7 +231,7 @@ def signing_flags(names: str) -> dict[str, list[str]]:
     folder.mkdir()
     roles = ["--role", "voter", "--role", "store"]
     issues = [["authority", "issue", it, *roles, "--service", "*"] for it in names]
-    for command in [["keygen", "keyring"], ["authority", "init"], *issues]:
+    for command in [["keyring", "add", "keyring"], ["authority", "init"], *issues]:
         call([TIDINGS, *command], cwd=folder, stdout=subprocess.DEVNULL)
     flags = ["--signatures", "warn", "--keyring", f"{folder}/keyring"]
     flags += ["--authorities", f"{folder}/authorities.txt"]

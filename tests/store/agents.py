@@ -36,7 +36,7 @@ class Agents:
         self.running: dict[Host, Agent] = {}
         self.epoch = 0  # of the last ring without a move
         self.keyring = Path("keyring").resolve()
-        call([TIDINGS, "keygen", self.keyring], capture_output=True)
+        call([TIDINGS, "keyring", "add", self.keyring], capture_output=True)
         for host in self.hosts[:5]:
             self.start(host)
         self.wait_for_plan(5)

@@ -112,7 +112,7 @@ def shown(agent: Agent) -> tuple[Mapping[str, str], set[str], Mapping[str, int]]
 def write_files(folder: Path, previous: Path | str) -> None:
     folder.mkdir()
     issues = [f"authority issue {name} --service web {roles}" for name, roles in ROLES.items()]
-    for words in ["keygen keyring", "authority init", *issues]:
+    for words in ["keyring add keyring", "authority init", *issues]:
         call([previous, *words.split()], cwd=folder, stdout=subprocess.DEVNULL)
 
     for name in ROLES:

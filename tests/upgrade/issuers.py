@@ -23,7 +23,8 @@ def write_files(folder: Path, previous: Path | str) -> None:
     def run(program: Path | str, words: str) -> None:
         call([program, *words.split()], cwd=folder, stdout=subprocess.DEVNULL)
 
-    for words in ["keygen keyring", "authority init", "authority issue a", "authority issue b"]:
+    issues = [f"authority issue {name}" for name in "ab"]
+    for words in ["keyring add keyring", "authority init", *issues]:
         run(previous, words)
     shutil.copy(folder / "authorities.txt", folder / "earlier.txt")
     run(TIDINGS, "authority delegate web --names web-* --force")

@@ -32,7 +32,7 @@ def check_power_cuts(previous: Path | str) -> None:
 def start(cluster: Cluster, folder: Path, previous: Path | str) -> list[Agent]:
     folder.mkdir()
     issues = [f"authority issue {name} --service web" for name in NAMES]
-    for words in ["keygen keyring", "authority init", *issues]:
+    for words in ["keyring add keyring", "authority init", *issues]:
         call([previous, *words.split()], cwd=folder, stdout=subprocess.DEVNULL)
 
     signed = f"--signatures require --keyring {folder}/keyring"

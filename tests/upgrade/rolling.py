@@ -241,7 +241,7 @@ def main():
     check_sites(previous, UNREADABLE, DAMAGE)
     with tempfile.TemporaryDirectory() as directory:
         roles = "--service web --role voter --role store"
-        for words in ["keygen keyring", "authority init", *(f"authority issue {it} {roles}" for it in "abc")]:
+        for words in ["keyring add keyring", "authority init", *(f"authority issue {it} {roles}" for it in "abc")]:
             call([previous, *words.split()], cwd=directory, stdout=subprocess.DEVNULL)
         signed = ["--keyring", f"{directory}/keyring", "--signatures", "require", "--authorities", f"{directory}/authorities.txt"]
         rounds, plain_rounds = plans(previous)

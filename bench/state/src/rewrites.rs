@@ -8,7 +8,6 @@ use tidings_bench_report::{Bar, Row, Sample, cpu};
 use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::limits::SUPERSEDED_MAX;
-use tidings_proto::membership::facts::BATCHES_SINCE;
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
 
@@ -42,8 +41,6 @@ struct Cost {
 pub fn measure(keys: usize, give: &mut dyn FnMut(Row)) {
     let usual = Config::lan();
     let uncompressed = Config { compression: false, ..Config::lan() };
-    let mut unpacked = Config::lan();
-    unpacked.limits.protocol = BATCHES_SINCE - 1;
 
     let mut compare = |case: &str, ours: &Cost, peer: &Cost, [bytes, time]: [Bar; 2]| {
         let kinds =
@@ -58,11 +55,8 @@ pub fn measure(keys: usize, give: &mut dyn FnMut(Row)) {
     let ours = tidings(keys, Order::Fixed, &usual);
     let peer = chitchat(keys, Order::Fixed);
     compare(", beside chitchat", &ours, &peer, [Bar::Ratio(2.0), Bar::Ratio(1.0)]);
-    for (case, config) in
-        [(", beside no compression", uncompressed), (", beside no batches", unpacked)]
-    {
-        compare(case, &ours, &tidings(keys, Order::Fixed, &config), [Bar::Shown, Bar::Shown]);
-    }
+    let peer = tidings(keys, Order::Fixed, &uncompressed);
+    compare(", beside no compression", &ours, &peer, [Bar::Shown, Bar::Shown]);
 
     let ours = tidings(keys, Order::Shuffled, &usual);
     let peer = chitchat(keys, Order::Shuffled);

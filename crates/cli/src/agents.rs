@@ -69,7 +69,6 @@ fn suits_any_agent(command: &Command) -> bool {
         | Command::Monitor(_)
         | Command::ForceLeave(_)
         | Command::Acl(_)
-        | Command::Keys(_)
         | Command::Keyring(Keyring::List(_))
         | Command::Certificates(_)
         | Command::Keyspace(_)
@@ -77,7 +76,6 @@ fn suits_any_agent(command: &Command) -> bool {
         | Command::Lock(_)
         | Command::Backup(_)
         | Command::Restore(_)
-        | Command::Snapshot(_)
         | Command::Flag(_)
         | Command::Event(_)
         | Command::Query(_) => true,

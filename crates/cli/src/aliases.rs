@@ -8,7 +8,7 @@ use clap::Command;
 use clap::error::{ContextKind, ContextValue};
 
 pub(crate) fn add(program: Command) -> Command {
-    hide_ring_in_store(program).mut_subcommands(|command| with_verbs(named(command, &NOUNS)))
+    program.mut_subcommands(|command| with_verbs(named(command, &NOUNS)))
 }
 
 /// The subcommands that the help lists.
@@ -47,17 +47,6 @@ pub(crate) fn suggest_shown(
     error
 }
 
-/// `store` also takes the commands of `ring`.
-fn hide_ring_in_store(program: Command) -> Command {
-    let ring = program.find_subcommand("ring").expect("every build knows this name").clone();
-    let hide = |command: Command| match ring.find_subcommand(command.get_name()) {
-        Some(_) => command.hide(true),
-        None => command,
-    };
-
-    program.mut_subcommand("store", |store| store.mut_subcommands(hide))
-}
-
 fn with_verbs(command: Command) -> Command {
     command.mut_subcommands(|command| with_verbs(named(command, &VERBS)))
 }
@@ -69,7 +58,7 @@ fn named(command: Command, table: &[(&str, &[&'static str])]) -> Command {
     }
 }
 
-const NOUNS: [(&str, &[&str]); 10] = [
+const NOUNS: [(&str, &[&str]); 9] = [
     ("members", &["nodes"]),
     ("status", &["info"]),
     ("monitor", &["watch"]),
@@ -79,10 +68,9 @@ const NOUNS: [(&str, &[&str]); 10] = [
     ("flag", &["flags"]),
     ("keyspace", &["keyspaces"]),
     ("tags", &["tag"]),
-    ("token-file", &["token", "tokens"]),
 ];
 
-const VERBS: [(&str, &[&str]); 9] = [
+const VERBS: [(&str, &[&str]); 8] = [
     ("list", &["ls"]),
     ("put", &["set"]),
     ("set", &["put"]),
@@ -90,7 +78,6 @@ const VERBS: [(&str, &[&str]); 9] = [
     ("unset", DELETE),
     ("withdraw", DELETE),
     ("deregister", DELETE),
-    ("save", &["backup"]),
     ("backup", &["save"]),
 ];
 

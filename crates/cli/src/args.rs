@@ -17,8 +17,8 @@ use super::flags::Json;
 #[cfg(feature = "lab")]
 use super::lab::{advise, plan, sim::Sim};
 use super::{
-    aggregate, aliases, backup, config, demo, event, flag, force_leave, join, keygen, keyspace, kv,
-    manual, members, monitor, receipt, reload, rtt, services, sites, status, tags, validate, why,
+    aggregate, aliases, config, demo, event, flag, force_leave, join, keyspace, kv, manual,
+    members, monitor, receipt, reload, rtt, services, sites, status, tags, validate, why,
 };
 
 pub(crate) const HTTP_ADDR_DEFAULT: &str = "http://127.0.0.1:8500";
@@ -89,12 +89,6 @@ pub(crate) enum Command {
     /// Make and list the keys that encrypt the traffic between agents.
     #[command(subcommand)]
     Keyring(super::keyring::Keyring),
-    /// Add a new random key to a keyring file. The same as `keyring add`.
-    #[command(hide = true)]
-    Keygen(keygen::Flags),
-    /// List the encryption keys, and who lacks them. The same as `keyring list`.
-    #[command(hide = true)]
-    Keys(Json),
     /// Manage the signing CA, which issues and revokes the certificates of members. This needs no
     /// agent.
     #[command(subcommand)]
@@ -114,9 +108,6 @@ pub(crate) enum Command {
     /// The processes that `lock` starts for itself.
     #[command(subcommand, hide = true)]
     LockTether(super::lock::tether::Tether),
-    /// The same as `kv backup` and `kv restore`.
-    #[command(subcommand, hide = true)]
-    Snapshot(backup::Snapshot),
     /// Back up the cluster to a folder: the Raft log, the store, ACLs and all other keys.
     Backup(super::everything::Backup),
     /// Restore a folder that `backup` wrote, into a new cluster or one that is in use.
@@ -426,47 +417,10 @@ mod tests {
             ("service delete a", "service deregister a"),
             ("store set a b", "store put a b"),
             ("store del a", "store delete a"),
-            ("snapshot backup f", "snapshot save f"),
             ("consensus prefix ls", "consensus prefix list"),
             ("kv save f", "kv backup f"),
-            ("token add f --access read", "token-file add f --access read"),
-            ("tokens add f --access read", "token-file add f --access read"),
-            ("authority issue a --lifetime 9d", "authority issue a --ttl 9d"),
-            (
-                "authority delegate a --names b --lifetime 9d",
-                "authority delegate a --names b --ttl 9d",
-            ),
-            ("keyspace set a --lifetime 9s", "keyspace set a --ttl 9s"),
         ] {
             assert_eq!(meaning(alias), meaning(name));
-        }
-    }
-
-    #[test]
-    fn a_hidden_command_has_the_arguments_of_the_shown_one() {
-        let program = definition();
-        let shown: Vec<String> =
-            visible("tidings", &program).into_iter().map(|(path, _)| path).collect();
-        let arguments = |path: &str| {
-            let command = path.split(' ').try_fold(&program, clap::Command::find_subcommand);
-            Vec::from_iter(command.expect(path).get_arguments().map(clap::Arg::get_id))
-        };
-
-        for (hidden, name) in [
-            ("keygen", "keyring add"),
-            ("keys", "keyring list"),
-            ("service list", "services"),
-            ("sim plan", "plan"),
-            ("snapshot save", "kv backup"),
-            ("snapshot restore", "kv restore"),
-            ("store status", "ring status"),
-            ("store plan", "ring plan"),
-            ("store commit", "ring commit"),
-            ("store owners", "ring owners"),
-        ] {
-            assert_eq!(arguments(hidden), arguments(name), "{hidden}");
-            assert!(shown.contains(&format!("tidings {name}")), "{name}");
-            assert!(!shown.contains(&format!("tidings {hidden}")), "{hidden}");
         }
     }
 
@@ -476,8 +430,7 @@ mod tests {
 
         assert!(error("tidings nodez").contains("'members'"));
         assert!(error("tidings ring comit").contains("'commit'"));
-        assert!(!error("tidings store comit").contains("'commit'"));
-        assert!(!error("tidings keygem").contains("'keygen'"));
+        assert!(!error("tidings lock-tethr").contains("'lock-tether'"));
     }
 
     #[test]

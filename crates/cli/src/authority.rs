@@ -91,7 +91,7 @@ pub(crate) struct Issue {
     #[arg(long, value_name = "ROLE", value_delimiter = ',', value_parser = role())]
     role: Vec<Role>,
     /// The validity period of the certificate [default: as before, or 365d].
-    #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = lifetime)]
+    #[arg(long = "ttl", value_name = "TIME", value_parser = lifetime)]
     lifetime: Option<Duration>,
     /// Do not reuse the services, roles and validity period of the node's earlier certificate.
     /// --service and --role imply this.

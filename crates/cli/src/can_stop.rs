@@ -74,7 +74,6 @@ async fn last_answer(agent: &Client, flags: &Flags) -> Result<CanStop, Failure> 
 fn read(answer: &Answer) -> Result<CanStop, Failure> {
     match answer.status {
         StatusCode::OK => read_json(&answer.body),
-        StatusCode::NOT_FOUND => Err(Failure::Failed(OLDER.to_owned())),
         status => Err(refused(status, plain(String::from_utf8_lossy(&answer.body).trim()))),
     }
 }
@@ -86,6 +85,3 @@ fn refusal(CanStop { name, reasons, .. }: &CanStop) -> Failure {
 fn duration(text: &str) -> Result<Duration, &'static str> {
     tidings_settings::duration::parse(text).ok_or("expected a duration such as 30m")
 }
-
-const OLDER: &str = "this agent runs an older release, and cannot know: run `tidings can-stop \
-    NAME` at an upgraded one, or read `tidings consensus status` and `tidings ring status`";

@@ -26,13 +26,12 @@ const FURTHER_HELP: &str = "\
     The manual is in docs/, which the package puts under /usr/share/doc/tidings.";
 
 /// The commands that ask no agent, or find their own.
-const WITHOUT_AGENT: [&str; 11] = [
+const WITHOUT_AGENT: [&str; 10] = [
     "setup",
     "agent",
     "demo",
     "config",
     "validate",
-    "keygen",
     "token-file",
     "authority",
     "completions",

@@ -28,7 +28,7 @@ pub(crate) enum Keyspace {
         #[arg(long, value_name = "PROMISE", value_parser = word)]
         consistency: Option<String>,
         /// The default TTL of plain values, such as 60s. With 0s, they do not expire.
-        #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = word)]
+        #[arg(long = "ttl", value_name = "TIME", value_parser = word)]
         lifetime: Option<String>,
         /// How updates travel with broadcast = "gossip": push, pull (for updates that can wait) or push-pull.
         #[arg(long, value_name = "MODE", value_parser = word)]

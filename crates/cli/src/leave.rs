@@ -33,12 +33,8 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         agree(&costs.lines().map(plain).collect::<Vec<_>>().join("\n"))?;
         answer = block_on(request(agent, true))?;
     }
-    let left = match answer.status {
+    let left: Left = match answer.status {
         StatusCode::OK => read_json(&answer.body)?,
-        // An earlier release has only Consul's route.
-        StatusCode::NOT_FOUND => {
-            block_on(agent.put("/v1/agent/leave", "")).map(|_| Left::default())?
-        }
         status => return Err(refused(status, plain(String::from_utf8_lossy(&answer.body).trim()))),
     };
     left.warnings.iter().for_each(|warning| print_error(&format!("warning: {}", plain(warning))));

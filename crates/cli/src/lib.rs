@@ -133,8 +133,6 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::Acl(command) => acl::run(&agent?, command),
         Command::TokenFile(command) => token::run(&command),
         Command::Keyring(command) => keyring::run(agent, &command),
-        Command::Keygen(flags) => keygen::run(&flags),
-        Command::Keys(flags) => keys::run(&agent?, &flags),
         Command::Authority(command) => authority::run(&command),
         Command::Certificates(flags) => certificates::run(&agent?, &flags),
         Command::Publish(flags) => publish::run(&agent?, &flags),
@@ -144,7 +142,6 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::LockTether(tether) => lock::tether::run(&tether),
         Command::Backup(flags) => everything::save(&agent?, &flags),
         Command::Restore(flags) => everything::restore(&agent?, &flags),
-        Command::Snapshot(command) => backup::run(&agent?, command),
         #[cfg(feature = "consensus")]
         Command::Consensus(command) => consensus::run(&agent?, command),
         #[cfg(feature = "store")]
@@ -166,7 +163,7 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         #[cfg(feature = "lab")]
         Command::Advise(flags) => lab::advise::run(&flags),
         #[cfg(feature = "lab")]
-        Command::Sim(command) => lab::sim::run(agent, command),
+        Command::Sim(command) => lab::sim::run(command),
     }
 }
 

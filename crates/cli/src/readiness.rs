@@ -87,7 +87,6 @@ fn relies_on_gossip(command: &Command) -> bool {
         | Command::Sites(_)
         | Command::Trace(_)
         | Command::ForceLeave(_)
-        | Command::Keys(_)
         | Command::Keyring(Keyring::List(_))
         | Command::Certificates(_)
         | Command::Aggregate(_)
@@ -103,7 +102,7 @@ fn relies_on_gossip(command: &Command) -> bool {
         #[cfg(feature = "consensus")]
         Command::Consensus(_) => true,
         #[cfg(feature = "lab")]
-        Command::Plan(flags) | Command::Sim(super::lab::sim::Sim::Plan(flags)) => flags.agent,
+        Command::Plan(flags) => flags.agent,
         _ => false,
     }
 }

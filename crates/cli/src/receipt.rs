@@ -13,7 +13,7 @@ use tidings_server::failure::Failure;
 
 use super::client::{Client, refused, segment, segment_of_bytes};
 use super::flags::timeout;
-use super::{block_on, counted, plain, print_json, print_line, read_json, table, timestamp, warn};
+use super::{block_on, counted, plain, print_json, print_line, read_json, table, timestamp};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Trace {
@@ -37,13 +37,9 @@ pub(super) fn agreement(
     json: bool,
 ) -> Result<(), Failure> {
     let url = format!("/v1/tidings/agreement?{}", timeout_of(timeout));
-    let api::Agreement { receipt, warning } =
-        ask(agent, timeout, Method::GET, &url, Bytes::new(), json)?;
+    let receipt: api::Receipt = ask(agent, timeout, Method::GET, &url, Bytes::new(), json)?;
     if json {
         return Ok(());
-    }
-    if let Some(warning) = warning {
-        warn(&plain(&warning));
     }
     let (members, took) = (counted(receipt.applied, "member"), receipt.elapsed_ms);
     print_line(&format!("{members} in sync after {took:.0} ms"))

@@ -11,7 +11,7 @@ use tidings_server::text;
 
 use super::client::{Client, segment};
 use super::flags::word;
-use super::{block_on, confirm, plain, services, to_json, warn};
+use super::{block_on, confirm, plain, to_json, warn};
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Service {
@@ -27,9 +27,6 @@ pub(crate) enum Service {
         #[arg(value_parser = NonEmpty::new())]
         id: String,
     },
-    /// The same as `services`.
-    #[command(hide = true)]
-    List(services::Flags),
 }
 
 #[derive(clap::Args, Debug)]
@@ -74,7 +71,6 @@ pub(crate) fn run(agent: &Client, command: &Service) -> Result<(), Failure> {
             block_on(agent.put(&format!("/v1/agent/service/deregister/{}", segment(id)), ""))?;
             confirm(&format!("deregistered {id:?}"))
         }
-        Service::List(flags) => services::run(agent, flags),
     }
 }
 

@@ -80,10 +80,6 @@ pub struct Peer {
     pub offers: Option<VoterId>,
     /// The bytes of state that its memory can hold. `None` if that is enough, or unknown.
     pub capacity: Option<u64>,
-    /// It runs a release without lasting streams.
-    pub is_older: bool,
-    /// The newest version of the gossip protocol that it knows.
-    pub protocol: u8,
     /// What it has announced with [`Cluster::announce_retirement`].
     pub retires: bool,
     pub zone: Option<String>,

@@ -16,7 +16,6 @@ use tidings_proto::dissemination::retry_budget::RetryBudget;
 use tidings_proto::dissemination::trail::Provenance;
 use tidings_proto::dissemination::tree::{MemberRange, TreeAck};
 use tidings_proto::limits::GOSSIP_BYTES_MAX;
-use tidings_proto::membership::facts::TREE_SINCE;
 use tidings_proto::{Config, Time};
 
 use crate::epidemic::eager::Cluster;
@@ -88,8 +87,8 @@ struct TreeSpread<'a, 'r> {
 impl<'a> TreeModel<'a> {
     /// `None` if the settings of the cluster rule out the tree.
     pub fn of(cluster: Cluster<'a>) -> Option<TreeModel<'a>> {
-        let Config { broadcast, gossip, limits, .. } = *cluster.config;
-        let is_used = broadcast == Broadcast::Tree && gossip && limits.protocol >= TREE_SINCE;
+        let Config { broadcast, gossip, .. } = *cluster.config;
+        let is_used = broadcast == Broadcast::Tree && gossip;
         is_used.then_some(TreeModel(cluster))
     }
 

@@ -142,7 +142,7 @@ fn file_errors_name_the_line_key_value_and_expected_value() {
         (
             "duration = \"1s\"\n[[nodes]]\nname = \"a\"\nversion = 0\n".to_owned(),
             4,
-            "nodes.version = 0: expected 1, 2 to 255",
+            "nodes.version = 0: expected 1 to 255",
         ),
         (at(""), 3, "[[at]] does nothing: expected t and one of write"),
         (at("krash = \"n1\""), 5, "unknown key \"krash\" in [[at]]: expected t and one of write"),
@@ -476,11 +476,7 @@ fn versions_with_the_same_packet_format_interoperate() {
     };
     let newer = mixed("\"newer\"");
     assert_eq!((newer.updates.reached, newer.groups_at_end, newer.alive_at_end), (1, 1, (12, 12)));
-    let (current, older) = (mixed("1"), mixed("\"older\""));
-    assert_ne!(newer.trace_hash, current.trace_hash);
-    assert_eq!((older.updates.reached, older.groups_at_end, older.alive_at_end), (1, 1, (12, 12)));
-    let copies = (current.traffic.updates_sent, older.traffic.updates_sent);
-    assert!(copies.1 > copies.0 + 40, "a cluster with older nodes gossips: {copies:?}");
+    assert_ne!(newer.trace_hash, mixed("1").trace_hash);
     let other = mixed("2");
     assert_eq!((other.groups_at_end, other.violations.len()), (2, 0), "{other:?}");
 }

@@ -28,14 +28,10 @@ use crate::base::time::Time;
 use crate::config::Config;
 
 pub use alarm::Alarm;
-pub(crate) use errors::DELETED_KIND;
 pub use errors::{CommandError, JoinFailure};
 #[doc(hidden)] // for the errors of the library
 pub use one_line::one_line;
 pub use stats::Stats;
-
-#[doc(hidden)] // their names in 0.1
-pub use self::{MissingReason as Lack, Ownership as Owning, Partition as Cut};
 
 /// Matches a command with its [`Output::Reply`]. The caller chooses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

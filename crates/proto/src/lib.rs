@@ -17,7 +17,6 @@ pub mod anti_entropy;
 pub mod base;
 pub mod config;
 pub mod convergence;
-mod deprecated;
 pub mod detection;
 pub mod dissemination;
 pub mod flow;

@@ -74,16 +74,17 @@ impl Default for Limits {
     }
 }
 
-/// The newest version of the protocol that this release understands. `docs/operating/upgrading.md` says
-/// when to raise it.
+/// The newest version of the protocol that this release understands. `design/protocol/versions.md`
+/// says when to raise it.
 pub const PROTOCOL: u8 = 5;
+/// The oldest version that a live member may have. Stored records can have any.
+pub const PROTOCOL_MIN: u8 = 5;
 /// Bytes of a key, which is not empty. A write of a longer one is refused.
 pub const KEY_BYTES_MAX: usize = 512;
 /// Bytes of a value. A write of a longer one is refused. Concurrent writes can take a mergeable
 /// value to any size; it then accepts only writes that shrink it.
 pub const VALUE_BYTES_MAX: usize = 512 * 1024;
-/// Bytes of a mergeable value that a request carries, and that members before version 5 of the
-/// protocol can read. A longer one travels only in responses to later members.
+/// Bytes of a mergeable value that a request carries. A longer one travels only in responses.
 pub const MERGED_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX;
 /// Bytes that an entry carries besides its value, including fields of later versions, which are
 /// kept and forwarded. A packet with more is malformed.
@@ -104,15 +105,14 @@ pub const FACTS_BYTES_MAX: usize = 768;
 /// Tags of one node. A change beyond it is refused.
 pub const TAGS_MAX: usize = 64;
 /// The same two with the tags in which a node reports its condition. Such a record still fits the
-/// smallest `changes_bytes`. Members before version 5 of the protocol cannot read it.
+/// smallest `changes_bytes`.
 pub const LONG_FACTS_BYTES_MAX: usize = FACTS_BYTES_MAX + 192;
 pub const LONG_TAGS_MAX: usize = TAGS_MAX + 8;
 /// Bytes of a user event's name. A longer one is refused.
 pub const EVENT_NAME_BYTES_MAX: usize = 128;
 /// Bytes of a user event's payload. A longer one is refused.
 pub const EVENT_PAYLOAD_BYTES_MAX: usize = 8 * 1024;
-/// Bytes of a payload that fits one datagram. A longer one travels in parts, and is refused while
-/// some member is before version 5 of the protocol.
+/// Bytes of a payload that fits one datagram. A longer one travels in parts.
 pub const SMALL_EVENT_BYTES_MAX: usize = 700;
 /// Parts of one event. A packet that names more is malformed.
 pub const EVENT_PARTS_MAX: u8 = 9;
@@ -190,9 +190,6 @@ pub const HELD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Dots of overwritten entries that travel with the entry that replaced them. The oldest beyond it
 /// are left to syncs.
 pub const SUPERSEDED_MAX: usize = 16;
-/// Writers of one mergeable value while some member runs an older release. An operation of a further
-/// writer is refused. Otherwise only the bytes of the value are limited.
-pub const WRITERS_MAX: usize = 1024;
 /// Departed writers that one fold removes from a value. Further ones are left to the next.
 pub const FOLDED_MAX: usize = 64;
 /// What a tombstone counts towards `tombstone_bytes_max` besides its key.

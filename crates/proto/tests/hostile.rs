@@ -490,8 +490,6 @@ fn huge_counts_allocate_nothing() {
         kind::INTEREST,
         kind::HANDOVER,
         kind::TREE_ACK,
-        kind::BRANCH,
-        kind::BRANCH_TAKEN,
         kind::COORDINATE,
     ];
     for frame in lists {

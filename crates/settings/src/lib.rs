@@ -1,8 +1,6 @@
 //! Reads and writes the settings of the protocol by name, for configuration files and command
 //! lines.
 
-#[doc(hidden)]
-pub mod deprecated;
 pub mod duration;
 
 use std::time::Duration;
@@ -37,7 +35,7 @@ macro_rules! settings {
             key: concat!("gossip.", stringify!($name)),
             expected: <$kind as Written>::EXPECTED,
             read: |config, text| {
-                config.$name = Written::read(deprecated::current_value(stringify!($name), text))?;
+                config.$name = Written::read(text)?;
                 Some(())
             },
             show: |config| Written::show(&config.$name),
@@ -67,7 +65,7 @@ pub const SETTINGS: &[Setting] = settings! {
 };
 
 pub fn find(name: &str) -> Option<&'static Setting> {
-    SETTINGS.iter().find(|s| s.name == deprecated::current_name(name))
+    SETTINGS.iter().find(|s| s.name == name)
 }
 
 /// The named set of defaults.

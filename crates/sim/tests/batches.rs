@@ -6,8 +6,6 @@ use tidings_proto::Config;
 use tidings_proto::base::rng::Rng;
 use tidings_proto::io::Stats;
 use tidings_proto::limits::SUPERSEDED_MAX;
-use tidings_proto::wire::frame::{Frames, kind};
-use tidings_proto::wire::packet::HEADER_BYTES;
 use tidings_sim::setup::{joined, noise};
 use tidings_sim::{Conditions, World, WorldConfig};
 use tidings_sweep::{seeds, sized};
@@ -77,24 +75,6 @@ fn without_compression_entries_still_share_what_they_have_in_common() {
     let cost = steady_cost(&mut joined(2, unchecked(), 3, &config), 200);
 
     assert!((1.0..1.5).contains(&cost), "{cost}");
-}
-
-#[test]
-fn an_older_member_gets_no_batch_while_the_others_do() {
-    let mut config = Config::lan();
-    let mut world = joined(3, WorldConfig::default(), 9, &config);
-    config.limits.protocol = 4;
-    let older = world.add_node_with("older", config, &[], &[0]);
-    world.run_for(5 * SECOND);
-
-    for (host, expected) in [(older, false), (0, true)] {
-        world.record_packets_at([host].into_iter().collect());
-        rewrite(&mut world, 30, &mut Rng::from_u64(host as u64));
-
-        let mut frames =
-            world.recorded_packets().flat_map(|packet| Frames::new(&packet[HEADER_BYTES..]));
-        assert_eq!(frames.any(|frame| frame.unwrap().0 == kind::BATCH), expected);
-    }
 }
 
 #[test]

@@ -31,17 +31,14 @@ pub(crate) fn bytes_of_a_join(founder: &Config, joiner: &Config) -> u64 {
 }
 
 #[test]
-fn a_join_is_compressed_unless_the_sender_turns_that_off_or_the_receiver_is_older() {
+fn a_join_is_compressed_unless_the_sender_turns_that_off() {
     let plain = (KEYS * VALUE.len()) as u64;
     let usual = Config::lan();
     let off = Config { compression: false, ..Config::lan() };
-    let mut older = Config::lan();
-    older.limits.protocol = 3;
 
     assert!(bytes_of_a_join(&usual, &usual) < plain / 10);
     assert!(bytes_of_a_join(&usual, &off) < plain / 10);
     assert!(bytes_of_a_join(&off, &usual) > plain);
-    assert!(bytes_of_a_join(&usual, &older) > plain);
 }
 
 #[test]

@@ -158,19 +158,6 @@ fn the_tree_reports_a_crash_and_a_return_as_soon_as_gossip() {
 }
 
 #[test]
-fn accusations_are_gossiped_while_a_member_runs_an_earlier_release() {
-    let mut world = cluster(2, 20, &Config::lan());
-    let mut earlier = Config::lan();
-    earlier.limits.protocol = 3;
-    world.add_node_with("earlier", earlier, &[], &[1]);
-    world.run_for(SECOND * 5);
-
-    world.crash(VICTIM);
-    seconds_until(&mut world, Status::Failed);
-    assert_eq!(total(&world, |stats| stats.tree_packets_sent), 0);
-}
-
-#[test]
 fn a_relay_that_swallows_its_packets_hides_neither_a_crash_nor_a_return() {
     let mut world = cluster(3, MEMBERS, &Config::lan());
     (1..MEMBERS).step_by(3).for_each(|host| world.drop_tree_packets_of(host));

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tidings_proto::Config;
-use tidings_proto::membership::facts::RANGES_SINCE;
 use tidings_sim::network::Transport;
 use tidings_sim::setup::{joined, noise, settle};
 use tidings_sim::wire_version::WireVersion;
@@ -22,15 +21,6 @@ fn a_missed_collection_costs_less_than_a_hundredth_of_the_data() {
     let share = bytes_after_a_missed_delete(&mut world) / (keys * VALUE_BYTES) as f64;
     println!("after one missed delete among {keys} keys: {:.4} % of the data", 100.0 * share);
     assert!(share < 0.01, "{share}");
-}
-
-#[test]
-fn older_members_resync_by_reading_everything() {
-    let mut config = collecting();
-    config.limits.protocol = RANGES_SINCE - 1;
-    let mut world = filled(1, 100, &config);
-
-    assert!(bytes_after_a_missed_delete(&mut world) > (99 * VALUE_BYTES) as f64);
 }
 
 #[test]

@@ -10,12 +10,10 @@ use tidings_proto::base::time::Time;
 use tidings_proto::config::Broadcast;
 use tidings_proto::dissemination::events::{EventLog, StoredEvent};
 use tidings_proto::io::{Command, CommandError, CommandId, Reply, Stats};
-use tidings_proto::limits::{
-    EVENT_PAYLOAD_BYTES_MAX as LARGE, EVENTS_KEPT_MAX, SMALL_EVENT_BYTES_MAX,
-};
+use tidings_proto::limits::{EVENT_PAYLOAD_BYTES_MAX as LARGE, EVENTS_KEPT_MAX};
 use tidings_proto::{Config, NodeId};
 use tidings_sim::clock::Clock;
-use tidings_sim::setup::{gossiping, joined, noise, settle};
+use tidings_sim::setup::{gossiping, joined, noise};
 use tidings_sim::{Conditions, Latency, World, WorldConfig};
 use tidings_sweep::{seeds, sized};
 
@@ -28,12 +26,6 @@ fn lossy() -> Conditions {
 
 fn distant() -> Conditions {
     Conditions { latency: Latency::Constant(Duration::from_millis(35)), ..lossy() }
-}
-
-fn older() -> Config {
-    let mut config = Config::lan();
-    config.limits.protocol = 4;
-    config
 }
 
 fn cluster(seed: u64, members: usize, conditions: Conditions, config: &Config) -> World {
@@ -174,16 +166,6 @@ fn a_sender_takes_the_pace_of_members_that_are_all_slow() {
 fn all_events_arrive_by_gossip() {
     all_arrive("gossip", cluster(1, 4, lossy(), &gossiping()), 1, 1500, 100);
     all_arrive("gossip", cluster(1, 4, lossy(), &gossiping()), 1, sized(80, 80, 150), LARGE);
-}
-
-#[test]
-fn older_members_get_all_events() {
-    let mut world = cluster(1, 1, lossy(), &Config::lan());
-    for number in 0..sized(4, 4, 40) {
-        world.add_node_with(&format!("old-{number}"), older(), &[], &[0]);
-    }
-    world.run_for(10 * SECOND);
-    all_arrive("older", world, 1, 3000, 100);
 }
 
 #[test]
@@ -382,30 +364,6 @@ fn a_leave_that_loses_events_says_so() {
         world.run_for(5 * SECOND);
         assert_eq!(world.reply_to(leave), Some(&Err(CommandError::NotHandedOver { entries: 7 })));
     }
-}
-
-#[test]
-fn an_older_member_joins_beside_large_events_and_stops_further_ones() {
-    let mut world = cluster(1, 2, Conditions::lan(), &Config::lan());
-    for bytes in [100, LARGE, SMALL_EVENT_BYTES_MAX, SMALL_EVENT_BYTES_MAX + 1] {
-        emit(&mut world, 1, 1, bytes);
-    }
-    let new = world.add_node_with("new", Config::lan(), &[], &[0]);
-    await_events(&mut world, [new], 4);
-    let old = world.add_node_with("old", older(), &[], &[0]);
-    settle(&mut world, 30 * SECOND);
-    emit(&mut world, 1, 1, 100);
-    await_events(&mut world, [old], 3);
-
-    world.crash(old);
-    world.run_for(30 * SECOND);
-    let refused = world.emit(0, "change", &[0; LARGE]);
-    let error = world.reply_to(refused).unwrap().clone().unwrap_err().to_string();
-    assert!(error.contains("at most 700 while a live or failed member"), "{error}");
-
-    world.force_leave_failed(0);
-    emit(&mut world, 1, 1, LARGE);
-    await_events(&mut world, [new], 6);
 }
 
 #[test]

@@ -294,16 +294,9 @@ fn the_most_tolerant_stage_stops_when_most_members_and_its_writer_crash_at_once(
 }
 
 #[test]
-fn a_tolerance_is_refused_if_it_is_too_high_or_a_member_would_ignore_it() {
+fn a_tolerance_is_refused_if_it_is_too_high() {
     let error = |refused| CommandError::Flag { name: "limit".to_owned(), refused };
     let mut world = joined(12, WorldConfig::default(), 2, &Config::lan());
     done(&mut world, 0, set("1"));
     assert_eq!(refused(&mut world, 0, tolerant_stage(10.0, 51.0)), error(FlagRefused::Tolerance));
-
-    let mut older = Config::lan();
-    older.limits.protocol = 4;
-    world.add_node_with("older", older, &[], &[0]);
-    world.run_for(SETTLED);
-    assert_eq!(refused(&mut world, 0, tolerant_stage(10.0, 5.0)), error(FlagRefused::OlderMember));
-    done(&mut world, 0, tolerant_stage(10.0, 0.0));
 }

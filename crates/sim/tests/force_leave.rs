@@ -6,47 +6,21 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{Command, Ownership};
-use tidings_proto::limits::PROTOCOL;
 use tidings_sim::setup::joined;
 use tidings_sim::{World, WorldConfig};
 
-/// The last version of the protocol without a roll.
-const OLDER: u8 = 3;
-
 #[test]
 fn survivors_wait_for_the_stable_time_before_they_own_again() {
-    for protocol in [PROTOCOL, OLDER] {
-        for survivors in [1, 2] {
-            let mut world = after_loss(5, survivors, protocol);
-            world.force_leave_failed(0);
-            expect_owners_after_stable_time(&mut world);
-        }
-    }
-}
-
-#[test]
-fn the_first_removal_after_an_upgrade_waits_for_the_stable_time_too() {
-    for upgraded in [1, 2] {
-        let mut world = after_loss(5, 1, OLDER);
-        for number in 0..upgraded {
-            world.add_node_with(&format!("new{number}"), keeping_majority(PROTOCOL), &[], &[0]);
-        }
-        world.run_for(secs(10));
-
-        world.command(0, Command::Leave);
-        world.run_for(secs(5));
-        world.crash(0);
-        world.run_for(secs(30));
-        assert_eq!(owners(&world), 0);
-
-        world.force_leave_failed(5);
+    for survivors in [1, 2] {
+        let mut world = after_loss(5, survivors);
+        world.force_leave_failed(0);
         expect_owners_after_stable_time(&mut world);
     }
 }
 
 #[test]
 fn names_may_go_to_different_members_if_one_of_them_gets_enough() {
-    let mut world = after_loss(9, 3, PROTOCOL);
+    let mut world = after_loss(9, 3);
     force_leave(&mut world, 0, 3..5);
     force_leave(&mut world, 1, 5..9);
 
@@ -56,7 +30,7 @@ fn names_may_go_to_different_members_if_one_of_them_gets_enough() {
 
 #[test]
 fn if_no_member_gets_enough_names_nobody_owns_until_one_removes_all() {
-    let mut world = after_loss(9, 3, PROTOCOL);
+    let mut world = after_loss(9, 3);
     force_leave(&mut world, 0, 3..5);
     force_leave(&mut world, 1, 5..7);
     force_leave(&mut world, 2, 7..9);
@@ -69,20 +43,15 @@ fn if_no_member_gets_enough_names_nobody_owns_until_one_removes_all() {
 }
 
 /// A cluster in which all but the first hosts have died at once.
-fn after_loss(members: usize, survivors: usize, protocol: u8) -> World {
-    let mut world = joined(1, WorldConfig::default(), members, &keeping_majority(protocol));
+fn after_loss(members: usize, survivors: usize) -> World {
+    let config = Config { split_policy: SplitPolicy::KeepMajority, ..Config::lan() };
+    let mut world = joined(1, WorldConfig::default(), members, &config);
     world.run_for(secs(30));
 
     (survivors..members).for_each(|host| world.crash(host));
     world.run_for(secs(60));
     assert!(world.members().all(|host| world.view(host).owning() == Ownership::No));
     world
-}
-
-fn keeping_majority(protocol: u8) -> Config {
-    let mut config = Config { split_policy: SplitPolicy::KeepMajority, ..Config::lan() };
-    config.limits.protocol = protocol;
-    config
 }
 
 fn force_leave(world: &mut World, operated: usize, removed: Range<usize>) {

@@ -76,6 +76,7 @@ mod take_over;
 mod traces;
 mod tree;
 mod values;
+mod versions;
 mod week;
 mod writers;
 mod zones;

@@ -11,7 +11,6 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::config::Reconciliation;
 use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event};
 use tidings_proto::limits::{KEY_BYTES_MAX, PAGE_BYTES, STREAM_BYTES_MAX, VALUE_BYTES_MAX};
-use tidings_proto::membership::facts::PIECES_SINCE;
 use tidings_proto::state::crdt::Merged;
 use tidings_proto::state::disk;
 use tidings_proto::state::entry::READABLE;
@@ -109,100 +108,8 @@ fn a_newcomer_joins_while_an_oversized_value_and_other_keys_keep_changing() {
 }
 
 #[test]
-fn an_older_member_gets_all_other_keys_and_the_value_after_its_upgrade() {
-    for reconciliation in METHODS {
-        let config = Config { reconciliation, ..limited(1000) };
-        let mut world = cluster(4, 20, &config);
-        let elements = write_at_once(&mut world, 0..20, Kind::Set);
-        world.set(0, "other", "value");
-        settle(&mut world, SETTLED);
-
-        let older = world.add_node_with("older", of_older_release(&config), &[], &[0]);
-        world.run_for(SETTLED);
-        assert!(world.view(older).synced());
-        assert!(world.get(older, "other").is_some());
-        assert!(world.entry(older, KEY).is_none());
-        world.check_running().unwrap();
-
-        restart_with(&mut world, older, config);
-        settle(&mut world, SETTLED);
-        assert!(parts_at(&world, older) == elements);
-    }
-}
-
-#[test]
-fn the_resync_of_an_older_member_follows_deletes_and_keeps_its_part_of_the_value() {
-    let config = collecting_soon();
-    let mut world = cluster(5, 5, &config);
-    let older = world.add_node_with("older", of_older_release(&config), &[], &[0]);
-    world.set(0, "deleted", "value");
-    finished(&mut world, 0, Operation::Insert(vec![1])).unwrap();
-    world.run_for(Duration::from_secs(5));
-
-    world.crash(older);
-    let mut elements = write_at_once(&mut world, 0..5, Kind::Set);
-    elements.insert(vec![1]);
-    world.delete(0, "deleted");
-    world.run_for(3 * SETTLED);
-    assert_eq!(world.view(0).tombstones(), 0);
-
-    world.restart(older);
-    world.run_for(SETTLED);
-    assert!(world.node(older).stats().resyncs > 0);
-    assert!(world.view(older).synced());
-    assert_eq!(world.get(older, "deleted"), None);
-    assert_eq!(parts_at(&world, older), BTreeSet::from([vec![1]]));
-
-    restart_with(&mut world, older, config);
-    settle(&mut world, SETTLED);
-    assert!(world.up().all(|host| parts_at(&world, host) == elements));
-}
-
-#[test]
-fn a_resync_from_an_older_member_that_has_skipped_the_value_keeps_it() {
-    let config = collecting_soon();
-    let mut world = cluster(6, 5, &config);
-    let elements = write_at_once(&mut world, 0..5, Kind::Set);
-    world.set(0, "deleted", "value");
-    world.run_for(Duration::from_secs(20));
-
-    world.crash(1);
-    world.delete(0, "deleted");
-    world.run_for(3 * SETTLED);
-    [0, 2, 3, 4].into_iter().for_each(|host| world.crash(host));
-
-    skip_entries(&mut world, 0);
-    world.reconfigure(0, of_older_release(&config));
-    world.restart(0);
-    world.restart(1);
-    world.run_for(SETTLED);
-
-    assert_eq!(world.get(1, "deleted"), None);
-    assert!(parts_at(&world, 1) == elements);
-}
-
-#[test]
-fn a_value_that_was_deleted_stays_so_when_its_holder_returns_through_an_older_member() {
-    let config = collecting_soon();
-    let mut world = cluster(9, 5, &config);
-    write_at_once(&mut world, 0..5, Kind::Set);
-    world.run_for(Duration::from_secs(20));
-
-    world.crash(1);
-    finished(&mut world, 4, Operation::Clear).unwrap();
-    world.run_for(3 * SETTLED);
-    for host in [0, 2, 3] {
-        restart_with(&mut world, host, of_older_release(&config));
-        world.run_for(Duration::from_secs(5));
-    }
-
-    world.restart(1);
-    world.run_for(SETTLED);
-    assert!(world.up().all(|host| world.entry(host, KEY).is_none()));
-}
-
-#[test]
-fn the_only_copy_from_an_older_release_spreads_after_a_missed_collection_and_can_be_deleted() {
+fn the_only_copy_that_release_0_5_has_stored_spreads_after_a_missed_collection_and_can_be_deleted()
+{
     let config = Config { limits: Config::lan().limits, ..collecting_soon() };
     let mut world = cluster(10, 4, &config);
     let elements = write_at_once(&mut world, 0..4, Kind::Set);
@@ -245,7 +152,7 @@ fn short_values_that_lose_against_long_ones_do_not_overflow_a_response() {
 
     // The member with the short values has to begin the comparison, so each has them once.
     for (loser, winner) in [(0, 1), (1, 0)] {
-        let mut world = cluster(7, 2, &of_older_release(&comparing));
+        let mut world = cluster(7, 2, &comparing);
         (0..6).for_each(|key| _ = world.set(loser, [key], "short"));
         world.run_for(Duration::from_millis(2));
         (0..6).for_each(|key| _ = world.set(winner, [key], vec![key; 400_000]));
@@ -343,12 +250,6 @@ fn limited(value_bytes: usize) -> Config {
 /// Deletes are collected without the members that are away.
 fn collecting_soon() -> Config {
     Config { member_retention: Duration::from_secs(5), tombstone_bytes_max: 0, ..limited(1000) }
-}
-
-fn of_older_release(config: &Config) -> Config {
-    let mut older = config.clone();
-    older.limits.protocol = PIECES_SINCE - 1;
-    older
 }
 
 fn cluster(seed: u64, members: usize, config: &Config) -> World {

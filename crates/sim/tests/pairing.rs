@@ -72,7 +72,7 @@ fn clocks_that_stand_are_no_worse_than_random_targets() {
     assert!(RANDOM_SHARE.contains(&share), "{share}");
 }
 
-/// Earlier releases choose at random.
+/// Some members choose at random.
 #[test]
 fn each_member_that_pairs_its_probes_leaves_fewer_unprobed() {
     let shares = [45, 25, 5].map(|unpaired| {

@@ -1,5 +1,5 @@
 //! The broadcast tree under difficult conditions: bursts, slow and unreachable members, newcomers,
-//! older releases, byte budgets and replays. `tidings sim paper broadcast` measures its cost.
+//! byte budgets and replays. `tidings sim paper broadcast` measures its cost.
 
 use std::time::Duration;
 
@@ -9,12 +9,10 @@ use tidings_proto::base::operation::{Kind, Operation};
 use tidings_proto::base::policy::{Policy, SERVICES};
 use tidings_proto::dissemination::tree::{Handover, MemberRange, PacketName};
 use tidings_proto::io::{Command, CommandError, Stats};
-use tidings_proto::limits::Limits;
 use tidings_proto::wire::frame::{Frames, kind, put_frame};
 use tidings_proto::wire::packet;
 use tidings_sim::network::Transport;
 use tidings_sim::setup::{noise, settle, spread};
-use tidings_sim::wire_version::OLDER_PROTOCOL;
 use tidings_sim::{Topic, World, WorldConfig};
 use tidings_sweep::sized;
 
@@ -116,22 +114,6 @@ fn a_member_that_its_relay_cannot_reach_is_served_by_another() {
     world.set(writer, "first", "v");
     world.run_for(ms(2000));
     assert!(time_of_write(&mut world, writer, "second") < 20.0);
-}
-
-#[test]
-fn a_cluster_gossips_while_a_live_member_runs_an_older_release() {
-    let mut world = cluster(20, &Config::lan());
-    let limits = Limits { protocol: OLDER_PROTOCOL, ..Limits::default() };
-    let older = world.add_node("older", Config { limits, ..Config::lan() });
-    world.join(older, &[0]);
-    settle(&mut world, ms(10_000));
-    time_of_write(&mut world, 3, "mixed");
-    assert_eq!(total(&world, |it| it.tree_packets_sent), 0);
-    world.command(older, Command::Leave);
-    world.run_for(ms(5000));
-    world.set(3, "upgraded", "v");
-    world.run_for(ms(100));
-    assert!((19..=20).contains(&total(&world, |it| it.tree_packets_sent)));
 }
 
 #[test]

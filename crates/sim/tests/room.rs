@@ -156,7 +156,7 @@ fn a_full_member_gets_a_service_that_it_has_missed_behind_many_keys() {
 }
 
 #[test]
-fn status_tags_exceed_a_full_record_only_while_all_members_can_read_that() {
+fn status_tags_exceed_a_full_record() {
     let tags = [(".problems", 96), (".lossy", 0), (".stale", 2)];
     let mut world = distant(3, &Config::lan());
     fill_tags(&mut world);
@@ -166,29 +166,4 @@ fn status_tags_exceed_a_full_record_only_while_all_members_can_read_that() {
     assert!(!set_tag(&mut world, ".stale", 384), "its author has to try a shorter one");
     world.run_for(30 * SECOND);
     assert!(has_tag(&world, 2, ".problems") && has_tag(&world, 2, ".stale"));
-
-    let limits = Limits { protocol: 4, ..Limits::default() };
-    let older = join(&mut world, "older", Config { limits, ..Config::lan() });
-    for _ in 0..500 {
-        world.run_for(STEP);
-        assert!(!has_tag(&world, older, ".problems"));
-    }
-    assert!(has_tag(&world, older, "last") && !has_tag(&world, 2, ".problems"));
-
-    world.command(older, Command::Leave);
-    world.run_for(30 * SECOND);
-    assert!(has_tag(&world, 2, ".problems"));
-}
-
-#[test]
-fn corrections_that_lose_their_room_take_all_services_out_of_use() {
-    let mut world = distant(2, &Config::lan());
-    assert!((0..6).all(|number| set_tag(&mut world, &format!("t{number}"), 100)));
-    assert!(set_tag(&mut world, ".stale", 200));
-
-    let limits = Limits { protocol: 4, ..Limits::default() };
-    join(&mut world, "older", Config { limits, ..Config::lan() });
-    world.run_for(10 * SECOND);
-
-    assert_eq!(&*world.view(1).facts(world.id(0)).unwrap().tags[".stale"], "0c");
 }

@@ -71,18 +71,14 @@ fn expect_rules_to_hold(climate: Climate, weeks: u64) {
     assert!(violations.is_empty(), "weeks that break each rule: {violations:?}");
 
     for (excuse, episodes) in excuses {
-        // Older members stay for most of their week, so those episodes are not independent.
-        let trials = if excuse == Excuse::OlderMembers { seeds.len() } else { all_episodes };
         let share = episodes as f64 / all_episodes as f64;
-        assert_excused_as_usual(excuse, share, usual_share(excuse), trials as u64);
+        assert_excused_as_usual(excuse, share, usual_share(excuse), all_episodes as u64);
     }
 }
 
 /// The shares of all episodes in 5,000 fair weeks.
 fn usual_share(excuse: Excuse) -> f64 {
     match excuse {
-        Excuse::OlderMembers => 0.13,
         Excuse::MostHaveDied => 0.088,
-        Excuse::MostHaveDiedBeforeTheUpgrade => 0.008,
     }
 }

@@ -35,7 +35,7 @@ fn a_disk_that_is_rolled_back_while_the_witnesses_are_down_loses_nothing() {
 
 #[test]
 #[ignore = "costly"]
-fn a_counter_outlasts_more_restarts_than_older_releases_allowed_writers() {
+fn a_counter_outlasts_any_number_of_restarts() {
     let mut world = cluster(2, 1, durable());
     let id = world.id(0);
     for n in 0..1100 {

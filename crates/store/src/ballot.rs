@@ -114,6 +114,7 @@ pub(crate) struct Vote {
     /// For `Read`: the records of the decided batch are on its disk.
     pub(crate) has_written: Appended<bool>,
     pub(crate) has_shadows: Appended<bool>,
+    /// A mark that only release 0.8 reads.
     pub(crate) reads_abridged: Appended<bool>,
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct Family {
     pub(crate) id: u64,
 }
 
-/// The keys that a scan wants. Its caller has to check them again, because release 0.4 ignores this.
+/// The keys that a scan wants.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Filter {
     pub database: Option<Database>,

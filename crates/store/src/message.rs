@@ -353,7 +353,7 @@ impl Answer {
 }
 
 impl Trust {
-    /// The mark for which an owner vouches. One of an earlier release names none, and has either
+    /// The mark for which an owner vouches. One whose standing was stored without a mark has either
     /// followed every removal of tombstones or discarded its records.
     pub(crate) fn vouched(self, named: Appended<Mark>, settled: Mark) -> Mark {
         named.0.unwrap_or(if self == Trust::Lacking { Mark::default() } else { settled })

@@ -73,9 +73,9 @@
 //!
 //! # Upgrades
 //!
-//! Programs and data directories of one release keep working with every later one. A node works
-//! with the nodes of the previous release, so you can upgrade a cluster one node at a time. You can
-//! go back until the last member is upgraded.
+//! A data directory opens in every later release. A node works with the nodes of the previous
+//! release, so you can upgrade a cluster one node at a time, and go back until the last member is
+//! upgraded. The changelog lists each name that a release removes, with its replacement.
 //!
 //! The protocol itself is in [`tidings_proto`], without I/O; this crate runs it on tokio.
 
@@ -120,8 +120,6 @@ pub mod transport;
 pub mod watch;
 
 mod builder;
-#[doc(hidden)]
-mod deprecated;
 mod driver;
 mod host;
 mod mutex;
@@ -141,8 +139,6 @@ pub mod trials {
     };
 }
 
-#[doc(hidden)]
-pub use deprecated::*;
 #[doc(inline)]
 pub use {
     builder::Builder,

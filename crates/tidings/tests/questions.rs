@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tidings::questions::{AskError, Question};
 use tidings::testing::Network;
-use tidings::{Config, Error, Node, NodeId};
+use tidings::{Error, Node, NodeId};
 use tokio::sync::mpsc::Receiver;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -15,21 +15,16 @@ use crate::support::{self, LIMIT, noise};
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 const LONGEST: usize = 2 << 20;
 
-async fn pair_of(network: &Network, protocols: [u8; 2]) -> (Node, Node) {
-    let [first, second] = protocols.map(|protocol| {
-        let mut config = Config::lan();
-        config.limits.protocol = protocol;
-        config
-    });
-    let a = network.node("a").config(first).start().await.unwrap();
-    let b = network.node("b").config(second).data_dir("data").start().await.unwrap();
+async fn nodes() -> (Network, Node, Node) {
+    let network = Network::seeded(1);
+    let a = network.node("a").start().await.unwrap();
+    let b = network.node("b").data_dir("data").start().await.unwrap();
     b.joined().await.unwrap();
-    (a, b)
+    (network, a, b)
 }
 
 pub(crate) async fn pair() -> (Network, Node, Node, Receiver<Question>) {
-    let network = Network::seeded(1);
-    let (a, b) = pair_of(&network, [5, 5]).await;
+    let (network, a, b) = nodes().await;
     let questions = b.questions().unwrap();
     (network, a, b, questions)
 }
@@ -97,13 +92,10 @@ async fn many_questions_share_one_socket() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_questions_are_answered_despite_loss_and_between_releases() {
-    for protocols in [[5, 5], [5, 4], [4, 5]] {
-        let network = Network::seeded(1);
-        let (a, b) = pair_of(&network, protocols).await;
-        network.set_loss(0.01);
-        ask_many(&a, &b).await;
-    }
+async fn many_questions_are_answered_despite_loss() {
+    let (network, a, b) = nodes().await;
+    network.set_loss(0.01);
+    ask_many(&a, &b).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -263,22 +255,6 @@ async fn ask_waits_for_at_most_ten_seconds() {
     let (_network, a, b, _questions) = pair().await;
     let answer = timeout(11 * SECOND, a.ask(b.id(), Vec::new(), Duration::MAX)).await;
     assert_eq!(answer, Ok(Err(Error::NoAnswer { name: "b".into() })));
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_questions_of_older_members_hold_only_some_connections() {
-    let (network, _a, b, _questions) = pair().await;
-    let mut config = Config::lan();
-    config.limits.protocol = 4;
-
-    let mut asked = Vec::new();
-    for name in ["c", "d", "e", "f"] {
-        let older = network.node(name).config(config.clone()).start().await.unwrap();
-        older.joined().await.unwrap();
-        asked.extend((0..16).map(|_| ask(&older, &b, "", LIMIT)));
-    }
-    sleep(SECOND).await;
-    assert_eq!(asked.iter().filter(|answer| !answer.is_finished()).count(), 48);
 }
 
 #[tokio::test(start_paused = true)]

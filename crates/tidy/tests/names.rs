@@ -5,9 +5,9 @@ use std::path::Path;
 use crate::manual::texts;
 use crate::root;
 
-/// These pages list the hidden names, and say what to type at older releases.
+/// These pages list the hidden names, and the removed ones.
 const EXEMPT: &str = "docs/operating/upgrading.md";
-const UPGRADE_STEPS: &str = "UPGRADING.md";
+const UPGRADE_STEPS: &str = "CHANGELOG.md";
 
 /// These count after `tidings`, and at the start of quoted code.
 const HIDDEN: [(&str, &[&str]); 11] = [

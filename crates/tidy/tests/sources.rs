@@ -16,14 +16,14 @@ const LAYERS: &[(&str, &str)] = &[
         "crates/proto/src",
         "base limits < config < flow io < wire < trust < membership < peers < detection \
          < dissemination < state < signed < anti_entropy < aggregation < convergence < node \
-         < lookup tuner < lib < deprecated",
+         < lookup tuner < lib",
     ),
     (
         "crates/tidings/src",
         "alarms mutex members merge < errors owners threads watch < host < transport < driver \
          < aggregate member_keys questions receipt < acl kv < flags services session signatures \
          < consensus queries sites < relay < store strong < node < builder < targets testing \
-         < lib < deprecated",
+         < lib",
     ),
     (
         "crates/server/src",

@@ -34,7 +34,7 @@ class Cluster:
         self.secret = {f"{right}-token": secrets.token_hex(16) for right in ["read", "write"]}
         os.umask(0o077)
         Path("tokens").write_text("read {read-token}\nwrite {write-token}\n".format(**self.secret))
-        call([TIDINGS, "keygen", "keyring"], capture_output=True)
+        call([TIDINGS, "keyring", "add", "keyring"], capture_output=True)
         call(["mount", "--no-mtab", "-t", "tmpfs", "tmpfs", "/var/run"])  # for the token
         self.token = self.project()
         for node, processor in zip(self.nodes, itertools.cycle(PROCESSORS)):

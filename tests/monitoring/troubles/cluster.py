@@ -63,7 +63,7 @@ class Cluster(Agents):
         host.write("settings", toml(settings | self.changed.get(host, {})))
 
     def issue(self, host: Host, lifetime: str = "365d") -> None:
-        command = ["tidings", "authority", "issue", host, *ROLES, f"--lifetime={lifetime}"]
+        command = ["tidings", "authority", "issue", host, *ROLES, f"--ttl={lifetime}"]
         call(command, capture_output=True)
 
     def leader(self) -> Host:

@@ -77,7 +77,7 @@ def wrong_seed(c: Cluster, operator: Operator) -> None:
 
 
 def wrong_keyring(c: Cluster, operator: Operator) -> None:
-    call(["tidings", "keygen", "other-keyring"], capture_output=True)
+    call(["tidings", "keyring", "add", "other-keyring"], capture_output=True)
     set_up_anew(c, operator, keyring="../other-keyring")
     operator.is_told("not_ready", "AgentsNotSynced", [c.n6], "key").says("key")
     with stopped(c, c.n6):

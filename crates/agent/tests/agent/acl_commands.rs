@@ -22,7 +22,7 @@ impl Operator {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("tokens");
         let file = file.to_str().unwrap();
-        let added = tidings().args(["token", "add", file, "--access", "management"]).output();
+        let added = tidings().args(["token-file", "add", file, "--access", "management"]).output();
         let secret = printed(&added.unwrap());
         let agent = Agent::start("a", &["--acl-default-policy", "deny", "--http-tokens", file]);
         agent.wait_until_ready();

@@ -12,7 +12,7 @@ fn status(agent: &Agent) -> String {
 }
 
 fn management(file: &Path) -> String {
-    let added = run(&["token", "add", file.to_str().unwrap(), "--access", "management"]);
+    let added = run(&["token-file", "add", file.to_str().unwrap(), "--access", "management"]);
     String::from_utf8(added.stdout).unwrap().trim().to_owned()
 }
 

@@ -1,5 +1,5 @@
 //! The JSON of the native interface keeps its fields, and commands read that of other releases.
-//! `answers.json` has one answer for each route, with the fields of release 0.2.
+//! `answers.json` has one answer for each route, with fields that the previous release has too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -55,7 +55,7 @@ const COMMANDS: [(&str, &str, &str); 17] = [
     ("why web", "GET /v1/tidings/services/web", "web on a is critical"),
     ("rtt b", "GET /v1/tidings/rtt/b", "b to a: estimated"),
     ("event list", "GET /v1/tidings/events", "deploy  v2"),
-    ("keys", "GET /v1/tidings/keys", "2 of 2"),
+    ("keyring list", "GET /v1/tidings/keys", "2 of 2"),
     ("anomalies", "GET /v1/tidings/anomalies", "no misbehaviour"),
     ("keyspace list", "GET /v1/tidings/keyspace", "eventual"),
     ("flag list", "GET /v1/tidings/flags", "new at 100 %"),

@@ -47,7 +47,7 @@ impl Fixture {
     fn start() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let keyring = dir.path().join("tidings.key");
-        assert!(run(&["keygen", keyring.to_str().unwrap()]).status.success());
+        assert!(run(&["keyring", "add", keyring.to_str().unwrap()]).status.success());
         let tap = Tap::start(free_address().parse().unwrap());
         let mut fixture = Fixture { dir, keyring, agents: Vec::new(), tap };
         let (bind, advertise) = (fixture.tap.to.to_string(), fixture.tap.addr.to_string());
@@ -326,7 +326,7 @@ fn plaintext_gets_no_answer(fixture: &Fixture, stranger: &mut Sender) {
 /// Not without a keyring, nor with one of its own, nor from another cluster with the same file.
 fn nobody_joins_without_the_key(fixture: &Fixture) {
     let other = fixture.dir.path().join("other.key");
-    assert!(run(&["keygen", other.to_str().unwrap()]).status.success());
+    assert!(run(&["keyring", "add", other.to_str().unwrap()]).status.success());
     let (ours, other) = (fixture.keyring.to_str().unwrap(), other.to_str().unwrap());
     for flags in [&[][..], &["--keyring", other], &["--keyring", ours, "--cluster", "another"]] {
         let outsider = Agent::start("outsider", flags);
@@ -399,7 +399,7 @@ fn only_the_owner_reads_the_files(fixture: &Fixture) {
 fn no_forged_packet_passes() {
     let dir = tempfile::tempdir().unwrap();
     let keyring = dir.path().join("tidings.key");
-    assert!(run(&["keygen", keyring.to_str().unwrap()]).status.success());
+    assert!(run(&["keyring", "add", keyring.to_str().unwrap()]).status.success());
     let agent = Agent::start("a", &["--keyring", keyring.to_str().unwrap()]);
     let count = if soak() { 10_000_000 } else { 20_000 };
     let (mut thief, mut stranger) = (Thief::new(&keyring, CLUSTER).unwrap(), Sender::new());

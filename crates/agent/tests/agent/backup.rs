@@ -24,7 +24,7 @@ const EVERYTHING: [&str; 21] = [
     "kv update user add 2 --field visits",
     "kv update user insert x --field visits",
     "kv put old forever --keyspace cache",
-    "keyspace set cache --lifetime 1h --consistency causal",
+    "keyspace set cache --ttl 1h --consistency causal",
     "kv put old plain --keyspace counts",
     "keyspace set counts --kind counter",
     "keyspace set unused --mode pull",
@@ -105,7 +105,7 @@ fn a_restore_undoes_changes_and_deletes_at_all_members_and_can_be_repeated() {
         "kv update tags insert c",
         "kv update user enable --field admin",
         "kv delete app/color",
-        "keyspace set cache --kind set --lifetime 0s",
+        "keyspace set cache --kind set --ttl 0s",
         "flag promote limit",
         "flag delete theme",
     ];
@@ -208,7 +208,7 @@ fn damaged_input_is_refused_before_anything_is_written() {
 #[test]
 fn an_agent_that_has_not_found_its_cluster_gives_no_snapshot() {
     let agent = Agent::start("a", &["--join", &free_address()]);
-    let output = run(&["--http-addr", &agent.http, "snapshot", "save", "-"]);
+    let output = run(&["--http-addr", &agent.http, "kv", "backup", "-"]);
     one_line_failure(&output, 1);
     assert_eq!(output.stdout, b"");
 }

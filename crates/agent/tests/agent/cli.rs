@@ -239,26 +239,21 @@ fn the_full_help_and_the_completions_have_only_shown_names() {
         for shown in ["token-file", "allow-locks", "kubernetes-reporter"] {
             assert!(text.contains(shown), "{line:?} lacks {shown}");
         }
-        for hidden in ["keygen", "lock-tether", "store commit", "--lifetime", "--days"] {
-            assert!(!text.contains(hidden), "{line:?} has {hidden}");
-        }
+        assert!(!text.contains("lock-tether"), "{line:?} has a hidden command");
     }
 }
 
 #[test]
-fn setup_takes_a_lifetime_of_whole_days_under_both_names() {
+fn setup_takes_a_lifetime_of_whole_days() {
     let dir = tempfile::tempdir().unwrap();
     let init = |folder: &str, flag: &str| {
         let words = ["setup", "init", folder, "a=127.0.0.1", flag];
         tidings().current_dir(&dir).args(words).output().unwrap()
     };
 
-    for (folder, flag) in [("shown", "--ttl=90d"), ("hidden", "--days=90")] {
-        assert!(init(folder, flag).status.success(), "{flag}");
-        let inventory =
-            std::fs::read_to_string(dir.path().join(folder).join("setup.toml")).unwrap();
-        assert!(inventory.contains("days = 90\n"), "{inventory}");
-    }
+    assert!(init("x", "--ttl=90d").status.success());
+    let inventory = std::fs::read_to_string(dir.path().join("x/setup.toml")).unwrap();
+    assert!(inventory.contains("days = 90\n"), "{inventory}");
     for flag in ["--ttl=90", "--ttl=36h", "--ttl=0d", "--ttl=3651d"] {
         assert!(one_line_failure(&init("refused", flag), 2).contains("whole days"), "{flag}");
     }
@@ -268,7 +263,7 @@ fn setup_takes_a_lifetime_of_whole_days_under_both_names() {
 fn the_samples_of_each_metric_follow_its_header() {
     let dir = tempfile::tempdir().unwrap();
     let keyring = dir.path().join("keyring").display().to_string();
-    (0..2).for_each(|_| assert!(run(&["keygen", &keyring]).status.success()));
+    (0..2).for_each(|_| assert!(run(&["keyring", "add", &keyring]).status.success()));
     let metrics = Agent::start("a", &["--keyring", &keyring]).get("/metrics").text();
     assert_eq!(metrics.matches("tidings_key_missing{").count(), 2);
     for family in metrics.split("# HELP ").skip(1) {

@@ -197,7 +197,8 @@ fn the_policy_in_the_manual_allows_a_backup_and_a_refusal_names_all_of_it() {
     drop(Site::saved(dir.path()));
     let file = dir.path().join("tokens");
     let file = file.to_str().unwrap();
-    let added = tidings().args(["token", "add", file, "--access", "management"]).output().unwrap();
+    let added =
+        tidings().args(["token-file", "add", file, "--access", "management"]).output().unwrap();
     let management = String::from_utf8(added.stdout).unwrap();
     let flags = ["--voter", "--store", "--acl-default-policy", "deny", "--http-tokens", file];
     let site = Site::start("a", dir.path(), &flags);

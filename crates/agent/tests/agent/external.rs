@@ -47,9 +47,9 @@ fn an_external_service_survives_its_agent_a_restart_and_a_snapshot() {
     let keeper = Agent::start("a", &flags);
     keeper.wait_until_ready();
     assert_eq!(ports(&keeper), json!([5432]));
-    command(&keeper, &["snapshot", "save", file]);
+    command(&keeper, &["kv", "backup", file]);
     let fresh = Agent::start("c", &[]);
-    command(&fresh, &["snapshot", "restore", file]);
+    command(&fresh, &["kv", "restore", file]);
     let checks = || each(&fresh, "health/node/db-host", "/CheckID");
     eventually("all is restored", || (checks() == json!(["power", "up"])).then_some(()));
     assert_eq!(ports(&fresh), json!([5432]));

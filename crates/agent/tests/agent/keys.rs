@@ -158,7 +158,7 @@ fn key_in_use(agent: &Agent) -> String {
 }
 
 fn keygen(file: &Path) {
-    let output = run(&["keygen", file.to_str().unwrap()]);
+    let output = run(&["keyring", "add", file.to_str().unwrap()]);
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -218,7 +218,7 @@ fn a_plaintext_cluster_becomes_encrypted_without_a_failed_write() {
     }
     cluster.changes_from("plain", None);
     let warned = tidings()
-        .args(["keys", "--http-addr", &format!("http://{}", cluster.agents[0].http)])
+        .args(["keyring", "list", "--http-addr", &format!("http://{}", cluster.agents[0].http)])
         .output()
         .unwrap();
     let shown = String::from_utf8(warned.stdout).unwrap();
@@ -329,7 +329,7 @@ fn a_keyring_that_cannot_be_used_is_named() {
 fn keygen_requires_a_file_path() {
     let dir = tempfile::tempdir().unwrap();
     for path in [dir.path().to_owned(), dir.path().join("missing/tidings.key")] {
-        let line = one_line_failure(&run(&["keygen", path.to_str().unwrap()]), 2);
+        let line = one_line_failure(&run(&["keyring", "add", path.to_str().unwrap()]), 2);
         assert!(line.contains("expected a file that can be written, in a directory"), "{line}");
     }
 }
@@ -352,11 +352,11 @@ fn no_output_shows_a_secret() {
     let text = |Output { stdout, stderr, .. }: Output| {
         String::from_utf8([stdout, stderr].concat()).unwrap()
     };
-    for command in ["keys", "status", "reload", "members"] {
-        seen.push(text(run(&[command, "--http-addr", &url])));
+    for command in ["keyring list", "status", "reload", "members"] {
+        seen.push(text(run(&Vec::from_iter(command.split(' ').chain(["--http-addr", &url])))));
     }
     seen.push(text(run(&["config", "show", "--keyring", file.to_str().unwrap()])));
-    seen.push(text(run(&["keygen", file.to_str().unwrap()])));
+    seen.push(text(run(&["keyring", "add", file.to_str().unwrap()])));
     let key = key_in_use(&a);
     assert!(seen.iter().any(|text| text.contains(&key)), "the id is shown");
     for text in seen {

@@ -20,7 +20,7 @@ fn results(output: &Output) -> Value {
 fn a_query_reaches_the_chosen_members_and_names_those_that_do_not_answer() {
     let dir = tempfile::tempdir().unwrap();
     let key = dir.path().join("key").to_str().unwrap().to_owned();
-    assert!(run(&["keygen", &key]).status.success());
+    assert!(run(&["keyring", "add", &key]).status.success());
     let a = Agent::start("a", &["--keyring", &key, "--tag", "role=web"]);
     let join =
         |name, tag| Agent::start(name, &["--keyring", &key, "--tag", tag, "--join", &a.gossip]);

@@ -1,4 +1,7 @@
-//! What earlier releases stored and offered still works. `release/record.py` records a release.
+//! What any release stored still opens, and what the previous one offered still works or is listed
+//! as removed.
+//!
+//! `release/record.py` records a release.
 
 mod catalog;
 mod cluster;
@@ -26,6 +29,7 @@ use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
 const COMMITS: &str = include_str!("../../../../release/commits");
 const OFFERED: &str = include_str!("../../../../release/offered.txt");
+const CHANGELOG: &str = include_str!("../../../../CHANGELOG.md");
 const WITHOUT_SERVICES: &str = "e6569ec";
 const RELEASE_0_5: &str = "4ac129c";
 const RELEASE_0_6: &str = "2d87bd4";
@@ -59,7 +63,7 @@ fn the_data_directory_of_each_release_opens_whole() {
 fn a_voter_keeps_the_name_that_each_release_has_stored() {
     for dir in fixtures_since(RELEASE_0_7, "cluster") {
         let settings = format!("voter = true\ndata_dir = {:?}", dir.path().join("b"));
-        let shown = printed(show(&settings, &[]));
+        let shown = printed(show(&settings));
 
         let mut row = shown.split_whitespace().skip_while(|word| *word != "name");
         assert_eq!(row.nth(1), Some("b"), "{shown}");
@@ -155,49 +159,41 @@ fn every_released_command_and_flag_is_understood() {
 
 #[test]
 fn every_released_setting_is_known() {
-    let is_known = |key: &str| {
-        !one_line_failure(&show(&format!("{key} = [[]]"), &[]), 2).contains("unknown key")
-    };
+    let is_known =
+        |key: &str| !one_line_failure(&show(&format!("{key} = [[]]")), 2).contains("unknown key");
     assert!(!is_known("gossip.unknown"));
     expect_all("setting", is_known);
-}
-
-#[test]
-fn a_former_name_sets_the_current_setting() {
-    for (former, given, current, expected) in [
-        ("rumours", "false", "gossip", "false"),
-        ("rumours_max", "777", "queue_max", "777"),
-        ("forget_after", "7h", "member_retention", "7h"),
-        ("forget_every", "7s", "gc_interval", "7s"),
-        ("sessions_max", "7", "syncs_max", "7"),
-        ("broadcast", "rumours", "broadcast", "gossip"),
-    ] {
-        let variable = format!("TIDINGS_GOSSIP_{}", former.to_uppercase());
-        let file = format!("[gossip]\n{former} = {given:?}");
-        for shown in [show(&file, &[]), show("", &[(&variable, given)])].map(printed) {
-            let key = format!("gossip.{current}");
-            let mut row = shown.split_whitespace().skip_while(|word| *word != key);
-            assert_eq!(row.nth(1), Some(expected), "{former}");
-        }
-    }
-    let both = one_line_failure(&show("[gossip]\nsessions_max = 2\nsyncs_max = 3", &[]), 2);
-    assert!(both.contains("sessions_max is the former name of syncs_max"), "{both}");
 }
 
 fn expect_all(kind: &str, mut works: impl FnMut(&'static str) -> bool) {
     let mut names: Vec<&str> =
         OFFERED.lines().filter_map(|line| line.strip_prefix(kind)).map(str::trim).collect();
     assert!(!names.is_empty(), "no {kind} is recorded");
-    names.retain(|name| !works(name));
-    assert!(names.is_empty(), "a release offered these, and they are gone ({kind}): {names:?}");
+    names.retain(|name| !is_listed_as_removed(name) && !works(name));
+    assert!(names.is_empty(), "these are gone, but not in the changelog ({kind}): {names:?}");
 }
 
-fn show(settings: &str, variables: &[(&str, &str)]) -> Output {
+/// A name in the first column of "Removed" stands for each line that begins with its words.
+fn is_listed_as_removed(line: &str) -> bool {
+    let (_, rest) = CHANGELOG.split_once("### Removed").expect("the changelog has that section");
+    let rows = rest.lines().take_while(|row| !row.starts_with('#'));
+    let cells = rows.filter_map(|row| row.split('|').nth(1));
+    let mut names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+    names.any(|name| format!("{line} ").starts_with(&format!("{name} ")))
+}
+
+#[test]
+fn only_a_listed_name_may_be_gone() {
+    assert!(is_listed_as_removed("ring commit --ordering"));
+    for line in ["ring commit --copies", "tidings_updates_pending gauge", "gossip.gossip"] {
+        assert!(!is_listed_as_removed(line), "{line}");
+    }
+}
+
+fn show(settings: &str) -> Output {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, settings).unwrap();
-    let mut command = tidings();
-    command.args(["config", "show", "--config"]).arg(file.path());
-    command.envs(variables.iter().copied()).output().unwrap()
+    tidings().args(["config", "show", "--config"]).arg(file.path()).output().unwrap()
 }
 
 fn ask(agent: &Agent, words: &str) -> String {

@@ -215,7 +215,7 @@ impl Cluster {
         }
         overwrite(&self.path(at, "data"), &copy);
         agent.iter().for_each(|agent| agent.signal("CONT"));
-        let saved = run(&["snapshot", "save", "-", "--data-dir", copy.to_str().unwrap()]);
+        let saved = run(&["kv", "backup", "-", "--data-dir", copy.to_str().unwrap()]);
         assert!(saved.status.success(), "{}", String::from_utf8_lossy(&saved.stderr));
         self.seats[at].held.observe(&State::of(&saved.stdout), &self.ledger);
     }

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Agent, eventually, run, tidings};
+use crate::support::{Agent, eventually, one_line_failure, run, tidings};
 
 /// An agent that may run scripts, with a directory of these files.
 fn start(files: &[(&str, &[u8])]) -> (Agent, TempDir) {
@@ -79,8 +79,6 @@ fn what_the_agent_does_not_use_gets_a_warning_with_file_and_field() {
         ("b.json", br#"{"name": "b", "port": 1, "port": 2, "ID": "x", "id": "b"}"#),
         ("c.toml", b"name = 'c'\naddress = 'db:80'\ncheck = { tcp = 'db', interval = '1h' }"),
         ("d.hcl", b"service { name = \"d\" }\nchekcs = [{ name = \"x\" }]\ndatacenter = \"x\""),
-        ("e.hcl", b"service {\n name = \"e\n}"),
-        ("f.JSON", b"{"),
         ("g.json.txt", br#"{"name": "g"}"#),
     ]);
     for expected in [
@@ -92,8 +90,6 @@ fn what_the_agent_does_not_use_gets_a_warning_with_file_and_field() {
         "c.toml: check.tcp = \"db\": expected HOST:PORT",
         "d.hcl: chekcs is ignored; did you mean checks?",
         "d.hcl has more than services and checks: the agent ignores datacenter",
-        "e.hcl: line 2: this string never ends; this file is ignored",
-        "f.JSON: EOF while parsing",
         "g.json.txt: expected a name that ends in .json, .toml or .hcl",
     ] {
         warns(&agent, expected);
@@ -123,34 +119,28 @@ fn a_check_that_cannot_run_is_critical_and_says_why() {
 }
 
 #[test]
-fn json_and_toml_win_against_hcl() {
-    let hcl = br#"service { name = "web" port = 1 }
-        service { name = "db" check { id = "disk" ttl = "1h" } }
-        check { id = "fan" ttl = "1h" notes = "hcl" }"#;
-    let json = br#"{"service": {"name": "web", "port": 2},
-        "checks": [{"id": "disk", "ttl": "1h"}, {"id": "fan", "ttl": "1h"}]}"#;
-    let (agent, _dir) = start(&[("a.hcl", hcl), ("b.json", json)]);
-    let [services, checks] = definitions(&agent);
-    assert_eq!((&services["web"]["Port"], &services["db"]["ID"]), (&json!(2), &json!("db")));
-    assert_eq!((&checks["disk"]["ServiceID"], &checks["fan"]["Notes"]), (&json!(""), &json!("")));
-    for lost in ["service \"web\"", "check \"disk\"", "check \"fan\""] {
-        warns(&agent, &format!("a.hcl: {lost} is defined twice, also in \"b.json\""));
-    }
-}
-
-#[test]
-fn a_typo_in_an_hcl_file_and_a_reload_remove_no_service() {
+fn a_faulty_file_of_any_format_stops_the_reload_and_the_start() {
     let (agent, dir) = start(&[("web.hcl", HCL.as_bytes())]);
     let before = definitions(&agent);
-    for broken in ["service {", "", "service { port = 1 }"] {
-        fs::write(dir.path().join("web.hcl"), broken).unwrap();
-        assert_eq!(agent.put("/v1/agent/reload", b"").status, 200);
+
+    for (name, text, fault) in [
+        ("x.hcl", "service {", "this bracket is never closed"),
+        ("x.hcl", "service { port = 1 }", "Name is missing"),
+        ("x.hcl", r#"service { name = "web" }"#, "defined twice"),
+        ("x.JSON", "{", "EOF while parsing"),
+        ("x.json", r#"{"name": "web "}"#, "defined twice"),
+    ] {
+        let file = dir.path().join(name);
+        fs::write(&file, text).unwrap();
+
+        let answer = agent.put("/v1/agent/reload", b"");
+        assert!(answer.status != 200 && answer.text().contains(fault), "{}", answer.text());
         assert_eq!(definitions(&agent), before);
+
+        let started = run(&["agent", "--services", dir.path().to_str().unwrap()]);
+        assert!(one_line_failure(&started, 2).contains(fault), "{text}");
+        fs::remove_file(file).unwrap();
     }
-    warns(
-        &agent,
-        "web.hcl: line 1: this bracket is never closed; its earlier content stays in use",
-    );
 }
 
 #[test]
@@ -176,8 +166,8 @@ fn reload(agent: &Agent, flags: &[&str]) -> String {
 fn a_reload_prints_the_warnings_about_files() {
     let (agent, dir) = start(&[("web.hcl", HCL.as_bytes())]);
     let file = dir.path().join("web.hcl");
-    fs::write(&file, "service {").unwrap();
-    let fault = "line 1: this bracket is never closed; its earlier content stays in use";
+    fs::write(&file, HCL.replace("service", "servcie")).unwrap();
+    let fault = "servcie is neither a service nor a check; its earlier content stays in use";
     let warning = format!("{}: {fault}", file.display());
     assert_eq!(reload(&agent, &[]), format!("changed: nothing\nwarning: {warning}\n"));
     let answer: Value = serde_json::from_str(&reload(&agent, &["--json"])).unwrap();
@@ -230,22 +220,6 @@ fn a_number_as_a_duration_gets_a_warning_only_in_files() {
     let body = br#"{"Name": "a", "Check": {"TTL": 30000000000}}"#;
     assert_eq!(agent.put("/v1/agent/service/register", body).status, 200);
     assert_eq!(agent.get("/v1/tidings/status").json()["warnings"], json!([]));
-}
-
-#[test]
-fn ids_that_differ_only_in_spaces_all_load() {
-    let (agent, _dir) = start(&[
-        ("a.json", br#"{"name": "web", "id": "w", "port": 1, "check": {"ttl": "1h"}}"#),
-        ("b.json", br#"{"name": "web", "id": "w ", "port": 2, "check": {"ttl": "1h"}}"#),
-        ("c.json", br#"{"services": [{"name": " db"}, {"name": "db"}]}"#),
-        ("d.json", br#"{"check": {"name": "c", "ttl": "1h"}}"#),
-        ("e.json", br#"{"check": {"name": "c ", "service_id": "w ", "ttl": "1h"}}"#),
-    ]);
-    let [services, checks] = definitions(&agent);
-    assert_eq!([&services["w"]["Port"], &services["w "]["Port"]], [1, 2]);
-    assert_eq!([&services["db"]["Service"], &services[" db"]["Service"]], ["db", "db"]);
-    assert_eq!([&checks["c"]["ServiceID"], &checks["c "]["ServiceID"]], ["", "w "]);
-    warns(&agent, "b.json: id = \"w \": expected no spaces around an ID");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -105,9 +105,6 @@ fn checks_verify_the_certificate_unless_told_otherwise_and_survive_a_restart() {
         expect(&agent, name, status);
     }
     agent.kill();
-    let saved = std::fs::read(dir.path().join("services.json")).unwrap();
-    let saved: Value = serde_json::from_slice(&saved).unwrap();
-    assert_eq!(saved["services"], json!([]), "the first release would refuse to start");
     let agent = Agent::start("a", &flags); // with the roots of the system only
     expect(&agent, "named", "critical");
     expect(&agent, "skipped", "passing");

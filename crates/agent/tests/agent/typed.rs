@@ -113,8 +113,8 @@ fn exports_snapshots_and_sessions_ignore_their_encoding() {
     let ask = |args: &[&str]| printed(tidings().args(["--http-addr", &agent.http]).args(args));
     let session = write(dir.path(), "session", "");
     ask(&["kv", "put", "Größe", "a\r\nb ", "--session", &session]);
-    let (export, snapshot) = (ask(&["kv", "export"]), ask(&["snapshot", "save", "-"]));
-    for (command, text) in [(["kv", "import"], export), (["snapshot", "restore"], snapshot)] {
+    let (export, snapshot) = (ask(&["kv", "export"]), ask(&["kv", "backup", "-"]));
+    for (command, text) in [(["kv", "import"], export), (["kv", "restore"], snapshot)] {
         for file in saved(&text) {
             ask(&["kv", "put", "Größe", "other"]);
             ask(&[command[0], command[1], &write(dir.path(), "file", file)]);

@@ -36,7 +36,7 @@ fn good_files_pass_and_nothing_is_started_or_written() {
         ("s/db.toml", "name = 'db'\nport = 5432"),
         ("s/disk.json", r#"{"check": {"id": "disk", "service_id": "db", "ttl": "1m"}}"#),
     ]);
-    assert_eq!(within(&dir, "keygen keyring").0, 0);
+    assert_eq!(within(&dir, "keyring add keyring").0, 0);
     for path in ["agent.toml", ".", "s", "s/web.hcl s/db.toml s/disk.json"] {
         let (code, out, problems) = within(&dir, &format!("validate {path}"));
         assert_eq!((code, problems.as_str()), (0, ""), "{path}");

@@ -49,7 +49,6 @@ fn counters_work_from_the_command_line() {
 #[test]
 fn a_lifetime_for_values_that_merge_is_refused() {
     let agent = Agent::start("a", &[]);
-    let set =
-        run_with(&agent, &["keyspace", "set", "hits", "--kind", "counter", "--lifetime", "2s"]);
+    let set = run_with(&agent, &["keyspace", "set", "hits", "--kind", "counter", "--ttl", "2s"]);
     assert!(String::from_utf8_lossy(&set.stderr).contains("cannot expire"), "{set:?}");
 }

@@ -4,12 +4,11 @@ use clap::{Arg, Command};
 use tidings_server::config::parts::{self, Part};
 
 /// Each command with a part that it needs. A command that needs several has a row for each.
-const NEEDS: [(&str, Part); 18] = [
+const NEEDS: [(&str, Part); 17] = [
     ("setup", Part::Encryption),
     ("setup", Part::Tls),
     ("setup", Part::Store),
     ("keyring", Part::Encryption),
-    ("keygen", Part::Encryption),
     ("keys", Part::Encryption),
     ("authority", Part::Encryption),
     ("certificates", Part::Encryption),

@@ -28,7 +28,7 @@ pub(crate) struct Delegate {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     service: Vec<String>,
     /// The validity period of the certificates that it issues.
-    #[arg(long = "ttl", alias = "lifetime", value_name = "TIME", value_parser = lifetime)]
+    #[arg(long = "ttl", value_name = "TIME", value_parser = lifetime)]
     #[arg(default_value = "7d")]
     lifetime: Duration,
     /// Continue even if the CA's list of issued certificates may lack hosts with roles.

@@ -25,14 +25,6 @@ pub(super) use self::save::export;
 
 const ROUTE: &str = "/v1/tidings/snapshot";
 
-#[derive(clap::Subcommand, Debug)]
-pub(crate) enum Snapshot {
-    /// The same as `kv backup`.
-    Save(SaveSnapshot),
-    /// The same as `kv restore`.
-    Restore(RestoreSnapshot),
-}
-
 #[derive(clap::Args, Debug)]
 pub(crate) struct SaveSnapshot {
     /// The file, which is replaced only by a complete snapshot; "-" is standard output.
@@ -105,22 +97,23 @@ pub(crate) struct Source {
     with_writes: bool,
 }
 
-pub(crate) fn run(agent: &Client, command: Snapshot) -> Result<(), Failure> {
-    match command {
-        Snapshot::Save(SaveSnapshot { file, part, source }) => {
-            save::save(agent, &file, &part.selection()?, &source, None)?;
-            if source.has_store(agent) {
-                print_error("the snapshot leaves out the store: `tidings backup` saves everything");
-            }
-            Ok(())
-        }
-        Snapshot::Restore(RestoreSnapshot { file, part, dry_run }) => {
-            if !dry_run {
-                crate::origin::check_file(agent, &file);
-            }
-            restore::restore(agent, ROUTE, &file, &part.selection()?, dry_run)
-        }
+pub(crate) fn save_snapshot(
+    agent: &Client,
+    SaveSnapshot { file, part, source }: SaveSnapshot,
+) -> Result<(), Failure> {
+    save::save(agent, &file, &part.selection()?, &source, None)?;
+    if source.has_store(agent) {
+        print_error("the snapshot leaves out the store: `tidings backup` saves everything");
     }
+    Ok(())
+}
+
+pub(crate) fn restore_snapshot(agent: &Client, flags: RestoreSnapshot) -> Result<(), Failure> {
+    let RestoreSnapshot { file, part, dry_run } = flags;
+    if !dry_run {
+        crate::origin::check_file(agent, &file);
+    }
+    restore::restore(agent, ROUTE, &file, &part.selection()?, dry_run)
 }
 
 /// Saves all keys of an agent. `expected` is about their number.

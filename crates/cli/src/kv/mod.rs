@@ -373,8 +373,8 @@ fn execute(agent: &Client, command: Kv) -> Result<(), Failure> {
             let (lifetime, space) = (lifetime(&ttl)?, space(&keyspace, Side::default())?);
             block_on(hold(agent, &gossip_path(&space, &key)?, value.into_vec(), lifetime))
         }
-        Kv::Backup(flags) => backup::run(agent, backup::Snapshot::Save(flags)),
-        Kv::Restore(flags) => backup::run(agent, backup::Snapshot::Restore(flags)),
+        Kv::Backup(flags) => backup::save_snapshot(agent, flags),
+        Kv::Restore(flags) => backup::restore_snapshot(agent, flags),
         Kv::Export(flags) => backup::export(agent, flags),
         Kv::Import(flags) => backup::import(agent, flags),
         Kv::Conflicts { search, json } => lists::conflicts(agent, &search, json.json),

@@ -11,7 +11,7 @@ use tidings_server::failure::Failure;
 use super::certificates::NodeCertificate;
 use super::files::Files;
 use super::folder::{
-    CLIENT_CERT, CLIENT_KEY, Folder, LIST, Mode, NODE_CERT, TLS_CA, TLS_KEY, WAN_RULES, WAN_TOKEN,
+    CLIENT_CERT, CLIENT_KEY, Folder, Mode, NODE_CERT, TLS_CA, TLS_KEY, WAN_RULES, WAN_TOKEN,
     WATCH_TOKEN, enrol_token, failed, quoted, refused, set_mode,
 };
 use super::followups::{Derived, expired_hosts};
@@ -64,10 +64,6 @@ pub(super) fn derive(
     inventory: &mut Inventory,
     renewal: &Renewal,
 ) -> Result<Report, Failure> {
-    if folder.has(LIST) {
-        // A rehearsal cannot know whether a list that is too large can be compacted.
-        folder.authorities()?;
-    }
     drafts::delete_abandoned(folder)?;
     let earlier = Derived::read(folder, inventory)?;
     // The files show it too, in case `state.toml` was lost.

@@ -79,23 +79,6 @@ pub(super) async fn ask_each<'a, F: Future + 'static>(
     Ok(answers)
 }
 
-/// A member that announces no release has a guess such as `0.6+`, and counts as older.
-pub(super) fn is_before_0_7(release: &str) -> bool {
-    let numbers = release.split('.').map_while(|number| number.parse::<u32>().ok());
-    numbers.lt([0, 7])
-}
-
 pub(super) async fn get<T: DeserializeOwned>(agent: &Client, path: &str) -> Result<T, Failure> {
     read_json(&agent.get(path).await?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn releases_are_compared_by_their_numbers() {
-        assert!(["0.6.0", "0.5", "0.3-0.4", "0.6+", "unknown"].into_iter().all(is_before_0_7));
-        assert!(!["0.7.0", "0.10.1", "1.0.0-rc.1"].into_iter().any(is_before_0_7));
-    }
 }

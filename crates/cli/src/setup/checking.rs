@@ -98,7 +98,7 @@ impl Check<'_> {
     fn fault_of(self, host: &Host, status: Result<Status, Failure>) -> Option<String> {
         let loaded = match status {
             Ok(Status { files, .. }) if !files.is_empty() => files,
-            Ok(_) => return Some("cannot be checked (it runs a release before 0.5)".to_owned()),
+            Ok(_) => return Some("cannot be checked (it does not show its files)".to_owned()),
             Err(failure) => return Some(format!("cannot be checked ({failure})")),
         };
 

@@ -60,8 +60,8 @@ pub(super) fn check_room(folder: &Folder, inventory: &Inventory) -> Result<(), F
     }
 
     let list = folder.load(&folder.list_or_copy(inventory))?.unwrap_or_default();
-    let copy_with_margin = "#".repeat(list.len() + list.len() / 4);
-    if is_within_limit(&(list + &copy_with_margin)) {
+    let copy_with_margin = list.len() + list.len() / 4;
+    if is_within_limit(list.len() + copy_with_margin) {
         return Ok(());
     }
     Err(Failure::Failed(format!(

@@ -19,7 +19,7 @@ use super::folder::{ENV, Folder, TLS_CA, WAN_RULES, quoted, read_if_present};
 use super::host::Sources;
 use super::inventory::Inventory;
 use super::report::{Output, Report};
-use super::tokens::{Token, create_policy, grant, update_policy};
+use super::tokens::{Token, create_policy, empty_policy, grant};
 use super::{settings, sharing, validating};
 use crate::client::{Client, segment};
 use crate::progress::Progress;
@@ -140,12 +140,8 @@ async fn admit_groups(
     folder: &Folder,
     inventory: &mut Inventory,
 ) -> Result<(), Failure> {
-    if !inventory.groups.is_empty() {
-        check_releases(agent, inventory).await?;
-    }
-
     for group in &inventory.groups {
-        update_policy(agent, folder, inventory, group).await?;
+        empty_policy(agent, folder, group).await?;
         if inventory.state.admitted.insert(group.name.clone()) {
             let token = Token::of_group(&group.name);
             token.replace_restored(agent, folder).await?;
@@ -154,22 +150,6 @@ async fn admit_groups(
         }
     }
     Ok(())
-}
-
-/// An older voter would refuse its new settings, and so could not start again.
-async fn check_releases(agent: &Client, inventory: &Inventory) -> Result<(), Failure> {
-    let mut older: Vec<Member> = get(agent, "/v1/tidings/members?status=alive").await?;
-    older.retain(|member| {
-        member.protocol < GROUPS_SINCE && inventory.voters().any(|host| host.name == member.name)
-    });
-    if older.is_empty() {
-        return Ok(());
-    }
-
-    let names = Vec::from_iter(older.into_iter().map(|member| member.name)).join(", ");
-    Err(Failure::Failed(format!(
-        "groups need voters of release 0.6 or later: upgrade {names} before you deploy these files"
-    )))
 }
 
 async fn check_tokens(
@@ -370,8 +350,6 @@ where
     }
 }
 
-/// The version of the protocol that came with release 0.6.
-const GROUPS_SINCE: u8 = 5;
 const LOG: &str = "/v1/tidings/consensus";
 const RING: &str = "/v1/tidings/ring";
 const VERDICT: &str = "/v1/tidings/verdict";

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use tidings::signatures::FileError;
-use tidings::signatures::growth::is_within_limit;
-use tidings::signatures::succession::{Latest, compact, latest_certificates};
+use tidings::signatures::succession::{Latest, latest_certificates};
 use tidings_files::{DirectoryLock, if_present, private};
 use tidings_server::failure::Failure;
 use tidings_server::text;
@@ -56,7 +55,7 @@ pub(super) const LIST: &str = "authority/authorities.txt";
 pub(super) const SECRET: u32 = 0o640;
 pub(super) const PUBLIC: u32 = 0o644;
 
-/// Agents before 0.6 miss the keys beyond this size.
+/// `tidings keyring add` has the same limit.
 const KEYRING_BYTES_MAX: u64 = 64 * 1024;
 
 /// It is locked, so that two commands do not lose each other's changes.
@@ -269,17 +268,6 @@ impl Folder {
         let copies = inventory.members().map(|host| self.of_host(host).join(AUTHORITIES));
         let longest = copies.max_by_key(|copy| copy.metadata().map_or(0, |file| file.len()));
         longest.filter(|_| !self.has(LIST)).unwrap_or_else(|| self.path(LIST))
-    }
-
-    /// The file of authorities for the hosts. Release 0.5 may have left one that stops its own agents.
-    pub(super) fn authorities(&self) -> Result<String, Failure> {
-        let text = self.read(LIST)?;
-        if is_within_limit(&text) || self.is_rehearsal() {
-            return Ok(text);
-        }
-
-        compact(&self.path(LIST)).map_err(refused)?;
-        self.read(LIST)
     }
 
     pub(super) fn secret(&self, name: &str) -> Result<String, Failure> {

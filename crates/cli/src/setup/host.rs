@@ -66,7 +66,7 @@ impl Sources<'_> {
     pub(super) fn update_authorities(self, files: &mut Files<'_>) -> Result<(), Failure> {
         files.copy(TLS_CA, &self.folder.read(TLS_CA)?, PUBLIC)?;
         if self.folder.has(LIST) {
-            files.copy(AUTHORITIES, &self.folder.authorities()?, PUBLIC)?;
+            files.copy(AUTHORITIES, &self.folder.read(LIST)?, PUBLIC)?;
         } else if !files.path(AUTHORITIES).exists() {
             self.folder.check_online()?;
         }

@@ -175,10 +175,6 @@ pub(crate) struct Init {
     /// The longest validity period of a certificate, in whole days.
     #[arg(long = "ttl", value_name = "TIME", default_value = "365d", value_parser = whole_days)]
     ttl_days: u16,
-    /// The same as --ttl, without a unit.
-    #[arg(long, value_name = "N", hide = true, conflicts_with = "ttl_days")]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(DAYS_MAX)))]
-    days: Option<u16>,
     /// Rechecks are on even without this.
     #[arg(long, hide = true)]
     recheck: bool,

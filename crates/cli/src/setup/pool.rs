@@ -9,7 +9,7 @@ use tidings::signatures::{Authority, Terms};
 use tidings_server::failure::Failure;
 
 use super::files::Files;
-use super::folder::{AUTHORITY, Draft, Folder, KEYRING, PUBLIC, SECRET, failed, refused};
+use super::folder::{AUTHORITY, Draft, Folder, KEYRING, LIST, PUBLIC, SECRET, failed, refused};
 use super::inventory::{Host, Inventory, VERSION, parse_versioned};
 use super::settings::WAN;
 
@@ -129,7 +129,7 @@ impl Pool {
     }
 
     pub(super) fn authorities(&self) -> Result<String, Failure> {
-        self.folder.authorities()
+        self.folder.read(LIST)
     }
 
     pub(super) fn trusted_keys(&self) -> Result<Vec<Authority>, Failure> {

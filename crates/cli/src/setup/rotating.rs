@@ -13,7 +13,7 @@ use super::obstacle::refusal;
 use super::report::{Output, Report};
 use super::state::{EnrolTokens, Rotation, Secret, State, Step};
 use super::tls::TlsCertificates;
-use super::tokens::{Token, update_policy, words};
+use super::tokens::{Token, empty_policy, words};
 use super::{Rotate, exposure, issuers, sharing, users, validating};
 use crate::{Daemon, block_on, plain};
 
@@ -266,7 +266,7 @@ async fn rotate_words(
 ) -> Result<(), Failure> {
     let voters = voters(folder, inventory)?;
     for group in inventory.groups.iter().filter(|_| rotation.has(Secret::EnrolToken)) {
-        update_policy(first_ready(&voters).await?.0, folder, inventory, group).await?;
+        empty_policy(first_ready(&voters).await?.0, folder, group).await?;
     }
 
     for (_, file) in words(inventory).into_iter().filter(|(secret, _)| rotation.has(*secret)) {

@@ -4,10 +4,9 @@ use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
 use tidings_server::acl::WAN_POLICY;
-use tidings_server::api::members::Member;
 use tidings_server::failure::Failure;
 
-use super::asking::{get, is_before_0_7};
+use super::asking::get;
 use super::folder::{
     DNS_TOKEN, Folder, METRICS_TOKEN, OPERATOR_TOKEN, RECOVERY_TOKEN, WAN_RULES, WAN_TOKEN,
     WATCH_TOKEN, enrol_token, quoted,
@@ -223,28 +222,13 @@ pub(super) fn awaits_grant(inventory: &Inventory) -> bool {
     inventory.state.granted != needed.collect()
 }
 
-/// Empties the policy of a group, so that its token only enrols. While a voter runs a release that
-/// needs the policy for that, it allows just the group's names and services.
-pub(super) async fn update_policy(
+/// The policy of a group allows nothing, so that its token only enrols.
+pub(super) async fn empty_policy(
     agent: &Client,
     folder: &Folder,
-    inventory: &Inventory,
     group: &Group,
 ) -> Result<(), Failure> {
-    let members: Vec<Member> = get(agent, "/v1/tidings/members").await?;
-    let is_voter = |member: &&Member| inventory.voters().any(|host| host.name == member.name);
-    let rules = match members.iter().filter(is_voter).find(|voter| is_before_0_7(voter.release())) {
-        Some(voter) => {
-            warn(&format!(
-                "the token of {} can change the catalog until you upgrade {} to 0.7, and run \
-                 `tidings setup finish` again",
-                group.name, voter.name
-            ));
-            rules_of(group)
-        }
-        None => json!({}),
-    };
-    put_policy(agent, folder, &Token::of_group(&group.name).policy, &rules.to_string()).await
+    put_policy(agent, folder, &Token::of_group(&group.name).policy, "{}").await
 }
 
 async fn put_policy(
@@ -272,19 +256,6 @@ pub(super) async fn create_policy(agent: &Client, name: &str, rules: &str) -> Re
         agent.put("/v1/acl/policy", to_json(&json!({"Name": name, "Rules": rules}))?).await?;
     }
     Ok(())
-}
-
-fn rules_of(group: &Group) -> Value {
-    let mut rules = json!({});
-    let services = group.services.iter().map(|service| ("service", service));
-    for (kind, name) in services.chain([("node", &group.names())]) {
-        let rule = match name.strip_suffix('*') {
-            Some(start) => &mut rules[format!("{kind}_prefix")][start],
-            None => &mut rules[kind][name],
-        };
-        *rule = json!({"policy": "write"});
-    }
-    rules
 }
 
 async fn find(agent: &Client, secret: &str) -> Result<Option<Value>, Failure> {

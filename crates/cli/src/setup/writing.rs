@@ -189,7 +189,7 @@ fn first_lines(flags: &Init) -> String {
          strong = {}\ndays = {}\nrecheck = true\n",
         site.unwrap_or_default(),
         Value::from(flags.strong.clone()),
-        flags.days.unwrap_or(flags.ttl_days)
+        flags.ttl_days
     )
 }
 

@@ -61,7 +61,6 @@ fn broadcast(Broadcast { path, why, branches }: &Broadcast) -> String {
             "along the tree, as configured: one branch per zone, and up to {branches} at each step within a zone"
         ),
         (_, "setting") => format!("by {path}, as configured"),
-        (_, "older_member") => "by gossip, until no live member runs an older release".to_owned(),
         (_, "byte_budget") => "by gossip, while bytes_per_second is running short".to_owned(),
         (_, "gossip_off") => "only by syncs, because the setting gossip is off".to_owned(),
         _ => format!("by {path}: {why}"),

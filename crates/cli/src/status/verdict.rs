@@ -16,7 +16,7 @@ pub(super) fn check(agent: &Client, flags: &Flags) -> ! {
     let shown = block_on(agent.get("/v1/tidings/verdict")).and_then(|json| {
         let verdict: Verdict = read_json(&json)?;
         let verdict = match (flags.cluster, &verdict.cluster) {
-            (true, None) => return Err(agent.failed(&"--cluster needs an agent of 0.5 or later")),
+            (true, None) => return Err(agent.failed(&"the answer has no status of the cluster")),
             (true, Some(cluster)) => cluster,
             (false, _) => &verdict,
         };

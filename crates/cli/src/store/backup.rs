@@ -11,7 +11,7 @@ use tidings_files::Replacement;
 use tidings_server::api::snapshot::Outcome;
 use tidings_server::api::store::NEXT;
 use tidings_server::backup::kind::refuse_folder;
-use tidings_server::backup::store::{Format, Item, Reader, Writer};
+use tidings_server::backup::store::{Item, Reader, Writer};
 use tidings_server::failure::{Failure, print_error};
 use tidings_store::io::Error;
 use tidings_store::slot::Position;
@@ -88,8 +88,7 @@ fn download(
             .map_err(|stop| stop.failure)
     };
     let (mut progress, mut part, mut keys) = (Progress::new(), fetch(0)?, 0);
-    let first = Reader::new(&part.body[..]).map_err(|error| agent.failed(&error))?;
-    let mut writer = Writer::new(BufWriter::new(out), first.format()).map_err(&failed)?;
+    let mut writer = Writer::new(BufWriter::new(out)).map_err(&failed)?;
     loop {
         let mut reader = Reader::new(&part.body[..]).map_err(|error| agent.failed(&error))?;
         while let Some(items) = reader.block().map_err(|error| agent.failed(&error))? {
@@ -184,7 +183,7 @@ pub(super) fn write(agent: &Client, query: &str, items: &[Item]) -> Result<Outco
 }
 
 fn part(items: &[Item]) -> io::Result<Bytes> {
-    let mut writer = Writer::new(Vec::new(), Format::of(items))?;
+    let mut writer = Writer::new(Vec::new())?;
     items.iter().try_for_each(|item| writer.push(item))?;
     writer.finish().map(Bytes::from)
 }

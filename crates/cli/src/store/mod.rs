@@ -65,8 +65,6 @@ pub(crate) enum Store {
     /// List or resolve conflicts in which an older value may have replaced a write. They can follow
     /// a restore, and each agent shows only those of its own replicas.
     Conflicts(conflicts::Flags),
-    #[command(flatten)]
-    Ring(super::ring::Ring),
     /// Save only the keys of the store. `tidings backup` saves everything.
     Backup {
         /// The file, which is replaced only by a complete backup; "-" is standard output.
@@ -132,7 +130,6 @@ pub(crate) fn run(agent: &Client, command: Store) -> Result<(), Failure> {
         Store::Import(flags) => import::run(agent, &flags),
         Store::List(flags) => list::run(agent, &flags),
         Store::Conflicts(flags) => conflicts::run(agent, &flags),
-        Store::Ring(command) => super::ring::run(agent, command),
         Store::Backup { file } => backup::save(agent, &file),
         Store::Restore { file, dry_run } => {
             if !dry_run {

@@ -21,7 +21,7 @@ impl Copy {
         self.digests().iter().any(differs)
     }
 
-    /// An older release sends none. Without the limit, a peer could make comparisons slow.
+    /// Without the limit, a peer could make comparisons slow.
     pub(super) fn digests(&self) -> &[Digest] {
         let all = self.digests.0.as_deref().unwrap_or_default();
         all.get(..DIGESTS_MAX).unwrap_or(all)

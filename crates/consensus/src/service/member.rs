@@ -329,7 +329,7 @@ fn find(
     match subject {
         Subject::Keys { scope, .. } => {
             let (entries, index) = listings.keys(state, scope);
-            // An older voter may have given the reader a later index for the same keys.
+            // Another voter may have given the reader a later index for the same keys.
             let seen = wait.map(|wait| wait.index).filter(|index| *index <= state.index());
             let seen = seen.filter(|_| scope.is_prefix || entries.is_empty());
             let index = index.max(seen.unwrap_or(0));

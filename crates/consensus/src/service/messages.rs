@@ -66,7 +66,7 @@ pub(super) enum Request {
         task: Task,
         secret: Appended<Secret>,
     },
-    /// What that follower sends. An older leader cannot read it, and so does nothing.
+    /// What that follower sends.
     Relayed {
         log: LogId,
         task: Task,
@@ -259,9 +259,9 @@ pub(super) enum Kind {
     Forget = 8,
 }
 
-/// The number of a ping which says that a slow call is arriving. Older members ignore the number.
+/// The number of a ping which says that a slow call is arriving.
 pub(super) const ARRIVING: u64 = 1;
-/// The number of a ping which says that the caller can read the three kinds of frames for lists.
+/// The number of a ping without which release 0.8 sends a list again for each reader.
 pub(super) const KEEPS_LISTS: u64 = 2;
 
 impl Kind {
@@ -346,21 +346,6 @@ impl Envelope {
             }
             _ => None,
         }
-    }
-
-    /// What the encoding of the whole [`Reply`] has before and after a list of this length.
-    pub(super) fn around(self, list_bytes: usize) -> (Vec<u8>, Vec<u8>) {
-        const OK: u8 = 1;
-        const FOUND: u8 = 5;
-        let nest = |tags: &[u8], before: &[u8], after: &[u8]| {
-            [tags, &(before.len() + list_bytes + after.len()).encode(), before].concat()
-        };
-
-        let mut after = Appended(self.age).encode();
-        let record = nest(&[], &self.index.encode(), &after);
-        let found = nest(&[self.kind as u8], &record, &after);
-        self.changed.put(&mut after);
-        (nest(&[OK, FOUND], &found, &after), after)
     }
 }
 

@@ -341,8 +341,7 @@ impl Consensus {
 
     /// A linearizable copy of the state, as a file with a version and a checksum.
     pub async fn backup(&self) -> Result<Vec<u8>, Error> {
-        // An earlier release would take the request for an attack, and raise an alarm.
-        if crate::access::client().is_none() || self.0.outdated_voter().is_some() {
+        if crate::access::client().is_none() {
             self.0.may_operate(rights::BACKUP)?;
         }
         recovery::check_recovered(&self.operation(self.0.latest_directory()).await?)?;
@@ -441,16 +440,10 @@ fn check_health(shared: &Shared, spec: &SessionSpec) -> Result<(), Error> {
             let why = format!("{node:?} runs no agent, so give the session empty Checks and a TTL");
             return invalid(format!("Missing check 'serfHealth' registration: {why}"));
         }
-        // As the leader, that voter would end the session after a minute.
-        None => {
-            if let Some(voter) = shared.outdated_voter() {
-                return invalid(format!("a session of an external node: upgrade {voter:?} first"));
-            }
-        }
         Some(Health::Failed | Health::Left) if spec.follows_node => {
             return invalid(format!("Check 'serfHealth' is in critical state: {node:?} is gone"));
         }
-        Some(_) => {}
+        _ => {}
     }
     for check in spec.node_checks.iter().chain(&spec.service_checks) {
         match cluster.check_passes(node, check) {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -24,7 +23,6 @@ pub(super) struct Outbox<'a> {
     turns: &'a Turns,
     /// How long the peer keeps a list that no reply has named.
     idle_max: Duration,
-    peer_keeps_lists: AtomicBool,
     transfers: Semaphore,
     ledger: Mutex<Ledger>,
     admitted: Notify,
@@ -81,17 +79,12 @@ impl<'a> Outbox<'a> {
             bulk,
             turns,
             idle_max: heartbeat * LIST_BEATS,
-            peer_keeps_lists: AtomicBool::new(false),
             transfers: Semaphore::new(TRANSFERS_MAX),
             ledger: Mutex::default(),
             admitted: Notify::new(),
             drained: Notify::new(),
         };
         (outbox, Outgoing { urgent: urgent_frames, bulk: bulk_frames })
-    }
-
-    pub(super) fn note_that_peer_keeps_lists(&self) {
-        self.peer_keeps_lists.store(true, Ordering::Relaxed);
     }
 
     /// If frames are waiting, they are the sign of life.
@@ -149,20 +142,11 @@ impl<'a> Outbox<'a> {
     ) -> Result<(), NoRoom> {
         let ticket = self.admit(&list)?;
 
-        if !self.peer_keeps_lists.load(Ordering::Relaxed) {
-            let _transfer = self.transfers.acquire().await;
-            let (before, after) = envelope.around(list.encoded_bytes());
-            place_in(&self.bulk).await.send(Kind::Part.frame(call, &before));
-            self.send_pieces(Kind::Part, call, &*list, &mut 0).await;
-            place_in(&self.bulk).await.send(Kind::LastPart.frame(call, &after));
-            return Ok(());
-        }
-
         let mut sent_bytes = ticket.sent_bytes.lock().await;
         if *sent_bytes < list.encoded_bytes() {
             let _transfer = self.transfers.acquire().await;
             self.forget_unused().await;
-            self.send_pieces(Kind::ListPart, ticket.number, &*list, &mut sent_bytes).await;
+            self.send_pieces(ticket.number, &*list, &mut sent_bytes).await;
         }
 
         let content = (ticket.number, envelope).encode();
@@ -170,11 +154,11 @@ impl<'a> Outbox<'a> {
         Ok(())
     }
 
-    async fn send_pieces(&self, kind: Kind, number: u64, list: &dyn Pieces, sent: &mut usize) {
+    async fn send_pieces(&self, number: u64, list: &dyn Pieces, sent: &mut usize) {
         while let Some((piece, from)) = list.piece_at(*sent) {
             for part in piece[from..].chunks(PIECE_BYTES) {
                 self.turns.take().await;
-                place_in(&self.bulk).await.send(kind.frame(number, part));
+                place_in(&self.bulk).await.send(Kind::ListPart.frame(number, part));
                 *sent += part.len();
             }
         }
@@ -221,9 +205,7 @@ impl<'a> Outbox<'a> {
         loop {
             let place = place_in(&self.bulk).await;
             let Some(number) = locked(&self.ledger).remove_unused(self.idle_max) else { return };
-            if self.peer_keeps_lists.load(Ordering::Relaxed) {
-                place.send(Kind::Forget.head(number));
-            }
+            place.send(Kind::Forget.head(number));
         }
     }
 }

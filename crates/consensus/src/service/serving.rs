@@ -11,7 +11,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::time::timeout;
 
 use super::links::IDLE_BEATS;
-use super::messages::{ARRIVING, KEEPS_LISTS, Kind, Reply, Request, Urgency};
+use super::messages::{ARRIVING, Kind, Reply, Request, Urgency};
 use super::outbox::{NoRoom, Outbox};
 use super::turns::Turns;
 use crate::Error;
@@ -77,7 +77,6 @@ async fn receive<F: Future<Output = ()>>(
                 running.push(call.map(move |_| (number, cost)));
             }
             Kind::Cancel => cancels.remove(&number).iter().for_each(|cancel| cancel.abort()),
-            Kind::Ping if number == KEEPS_LISTS => outbox.note_that_peer_keeps_lists(),
             Kind::Ping => outbox.ping(0),
             Kind::Part | Kind::LastPart | Kind::ListPart | Kind::Envelope | Kind::Forget => {
                 return Err(io::ErrorKind::InvalidData.into());

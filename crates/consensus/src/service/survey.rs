@@ -110,11 +110,8 @@ pub(super) fn explain(name: &str, reply: Result<Reply, Lost>) -> Result<Answer, 
     })
 }
 
-fn obstacle(Peer { name, health, is_older, .. }: &Peer) -> Option<String> {
-    match health {
-        Health::Failed => Some(format!("{name:?} has failed")),
-        _ => is_older.then(|| format!("{name:?} runs an older release")),
-    }
+fn obstacle(Peer { name, health, .. }: &Peer) -> Option<String> {
+    (*health == Health::Failed).then(|| format!("{name:?} has failed"))
 }
 
 fn refuse_any(mut obstacles: Vec<String>) -> Result<(), Error> {

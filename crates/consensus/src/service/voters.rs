@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidings_proto::membership::facts::ROLL_SINCE;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
@@ -173,14 +172,6 @@ impl Shared {
             }
         }
         Ok(())
-    }
-
-    /// A voter that runs a release before 0.5.
-    pub(super) fn outdated_voter(&self) -> Option<String> {
-        let directory = self.knowledge.directory()?;
-        let mut voters =
-            directory.voters.iter().filter_map(|voter| self.cluster.member(&voter.name));
-        voters.find(|voter| voter.protocol < ROLL_SINCE).map(|voter| voter.name)
     }
 
     /// How long a silent voter keeps its place. Gossip no longer lists one that was pruned.

@@ -72,12 +72,6 @@ pub(super) async fn fire(
     let filter = EventFilter { node, service, tag };
     if !filter.is_empty() {
         filter.compile().map_err(ApiError::bad)?;
-        // Such a member would miss an event that is meant for it.
-        if app.node.query(|view, _| view.has_older_member()).await? {
-            let text = "an event with a filter: expected a cluster in which every member runs \
-                version 0.3 or later; `tidings status` counts the older ones";
-            return Err(ApiError::bad(text));
-        }
     }
     let (sent_name, sent_payload) = filter.wrap(&name, &payload);
     let seq = app.node.emit(sent_name, sent_payload).await.map_err(|error| {

@@ -22,7 +22,7 @@ use crate::server::{ApiError, Caller, blocking};
 /// Each entry with its key and its value.
 struct Copied(Vec<(Arc<[u8]>, Option<Arc<[u8]>>, Entry)>);
 
-/// Stands for an entry that is too large for a copy. Earlier releases cannot take it for an empty one.
+/// Stands for an entry that is too large for a copy.
 #[derive(Serialize, Deserialize)]
 struct Omitted {
     without_value: Entry,

@@ -60,7 +60,7 @@ pub(super) async fn can_stop(
     json(&CanStop { name, can_stop, reasons, lasting, warnings }, query.pretty())
 }
 
-/// A program, an earlier release and a member that is down say nothing about their files.
+/// A program and a member that is down say nothing about their files.
 async fn outlook(app: &App, caller: &Caller, name: &str) -> Outlook {
     if name == app.node.name() {
         return app.restart.outlook(&app.node).await;

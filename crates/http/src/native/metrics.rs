@@ -21,7 +21,6 @@ use tidings_proto::base::sorting::ColdSort;
 use tidings_proto::convergence::delay::{BOUNDS, Delays, HOPS_MAX, TopicDelays, bound};
 use tidings_proto::node::PaceStatus;
 use tidings_server::acl::Resource;
-use tidings_server::api::deprecated;
 use tidings_server::api::keyspace::KeyspaceUsage;
 use tidings_server::config::tokens::wrong;
 use tidings_server::journal::AlarmRecord;
@@ -200,9 +199,6 @@ impl Page {
             self.header(family, kind, help);
         }
         let _ = writeln!(self.0, "{name} {value}");
-        if let Some(former) = deprecated::former_metric(name) {
-            self.sample(kind, former, &format!("Deprecated: use {name}."), value);
-        }
     }
 
     fn header(&mut self, family: &str, kind: &str, help: &str) {
@@ -442,14 +438,6 @@ mod tests {
             assert!(text.lines().any(|l| l == line), "{line} in {text}");
         }
         assert!(text.contains(r#"tidings_convergence_hops_sum{topic="kv/a\"b\\\n"} 2"#), "{text}");
-    }
-
-    #[test]
-    fn a_renamed_metric_has_its_value_under_both_names() {
-        let mut page = Page(String::new());
-        page.gauge("tidings_updates_pending", "What it is.", 7.0);
-        let samples: Vec<&str> = page.0.lines().filter(|line| !line.starts_with('#')).collect();
-        assert_eq!(samples, ["tidings_updates_pending 7", "tidings_rumours_waiting 7"]);
     }
 
     #[test]

@@ -11,10 +11,9 @@ use tidings::errors::CommandError;
 use tidings::kv::{Hlc, Run};
 use tidings::receipt::{Receipt, Version};
 use tidings::{Error, Member, Status};
-use tidings_proto::membership::facts::SIGNED_CHANGES_SINCE;
 use tidings_proto::state::deletes::RecentDelete;
 use tidings_server::acl::Resource;
-use tidings_server::api::receipt::{Agreement, Trace, TracedDelete, Waited};
+use tidings_server::api::receipt::{Trace, TracedDelete, Waited};
 use tidings_server::api::writers::Writers;
 
 use super::ready::ready;
@@ -28,8 +27,6 @@ const JOINING_MAX: Duration = Duration::from_secs(10);
 const TRACE_PREFIX: &str = "/v1/tidings/trace/";
 const AWAITS_RECORDS: &str = "; this agent has yet to get its corrupt records from another member: \
     start the members that are down, or remove them with `tidings force-leave`";
-const NOT_COMPARED: &str =
-    "members of a release before 0.6 cannot confirm signed changes, so they may still lack some";
 
 /// Waits for a write by its token, or for a version of a key by its timestamp.
 pub(super) async fn receipt(
@@ -79,10 +76,7 @@ pub(super) async fn agreement(
         error.push_str(AWAITS_RECORDS);
     }
 
-    let has_older =
-        app.node.members().healthy().any(|member| member.protocol < SIGNED_CHANGES_SINCE);
-    let warning = (app.about.signs && has_older).then(|| NOT_COMPARED.to_owned());
-    respond(&Waited { answer: Agreement { receipt, warning }, error }, query.pretty())
+    respond(&Waited { answer: receipt, error }, query.pretty())
 }
 
 /// How the latest write of a key reached each member, and who has deleted the key lately.

@@ -40,7 +40,7 @@ pub(super) type Outcome = Result<Arc<Report>, String>;
 struct OutputsOf {
     /// The id of a service.
     service: String,
-    /// Asks for a whole report. Agents of 0.2 ignore this.
+    /// Asks for a whole report.
     #[serde(default)]
     history: bool,
 }
@@ -110,7 +110,7 @@ impl Reports {
         Some(asked)
     }
 
-    /// Asks one question at a time, because an agent of 0.5 drops those that it has no room for.
+    /// Asks one question at a time, so that a host which fails is asked only once.
     async fn fetch(self: Arc<Reports>, node: Node, host: NodeId, wanted: Vec<Wanted>) {
         let mut failure = None;
         for (service, readers) in wanted {

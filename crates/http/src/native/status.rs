@@ -113,7 +113,6 @@ fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
         owning: view.owning().as_str().to_owned(),
         local_health: view.local_health(),
         updates_pending: view.queued_updates(),
-        rumours_waiting: view.queued_updates(),
         seeds: view.seeds().iter().map(ToString::to_string).collect(),
         state_groups: groups(&view.state_groups()),
         quiet: quiet(view.quiet()),
@@ -137,7 +136,6 @@ fn broadcast(view: &View<'_>) -> api::Broadcast {
     let (path, why) = match settings.broadcast {
         _ if !settings.gossip => (Path::Sync, "gossip_off"),
         Broadcast::Gossip => (Path::Gossip, "setting"),
-        _ if !view.uses_tree() => (Path::Gossip, "older_member"),
         _ if view.is_budget_short() => (Path::Tree, "byte_budget"),
         _ => (Path::Tree, "setting"),
     };
@@ -194,7 +192,6 @@ fn delays(delays: &Delays) -> BTreeMap<String, api::Delays> {
             let record = api::Delays {
                 count,
                 by_sync: topic.syncs.count,
-                by_session: topic.syncs.count,
                 mean_hops: (hops as f64 / count as f64 * 100.0).round() / 100.0,
                 p50_ms: at(0.5),
                 p90_ms: at(0.9),
@@ -216,7 +213,6 @@ fn timers(config: &Config) -> api::Timers {
         probe_period_ms: millis(config.probe_period),
         probe_timeout_ms: millis(config.probe_timeout),
         gossip: config.gossip,
-        rumours: config.gossip,
         anti_entropy: config.anti_entropy,
         detector: config.detector.to_string(),
     }

@@ -58,7 +58,7 @@ pub(crate) fn registration(instance: &Instance) -> u64 {
     let rest = (kind, enable_tag_override, proxy, connect);
     let without_ports = of(&(node(&instance.host), id, name, tags, meta, endpoint, rest));
 
-    // A service without named ports has the digest that earlier releases give it.
+    // A service without named ports has no bytes for them, so its digest is the same at all agents.
     ports.iter().fold(without_ports, |sum, own| of(&(sum, &own.name, own.port, own.is_default)))
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn node_check(host: &Host, id: &str) -> u64 {
     of(&(&host.name, own.map_or_else(liveness, |own| check(host, own))))
 }
 
-/// Any other host keeps the digest that earlier releases give it.
+/// Any other host adds nothing to the digest.
 fn with_suspicion(host: &Host, digest: u64) -> u64 {
     if host.is_suspect() { of(&(digest, "suspect")) } else { digest }
 }

@@ -175,8 +175,9 @@ fn status_of(refused: &CommandError) -> StatusCode {
         CommandError::MemberAlive { .. }
         | CommandError::Kind { .. }
         | CommandError::StrongKey { .. }
-        | CommandError::Flag { refused: FlagRefused::NoStage | FlagRefused::Stopped, .. }
-        | CommandError::Flag { refused: FlagRefused::OlderMember, .. } => StatusCode::CONFLICT,
+        | CommandError::Flag { refused: FlagRefused::NoStage | FlagRefused::Stopped, .. } => {
+            StatusCode::CONFLICT
+        }
         CommandError::Flag { refused: FlagRefused::Unknown, .. } => StatusCode::NOT_FOUND,
         CommandError::Flag { .. } | CommandError::Aggregate { .. } => StatusCode::BAD_REQUEST,
         CommandError::UnknownKeyspace { .. } => StatusCode::NOT_FOUND,

@@ -3,7 +3,7 @@
 use tidings::{Member, Node, NodeId, Stopped};
 use tidings_proto::base::policy::RELEASE_TAG;
 
-/// In the order of the members. `None` for agents before 0.6, and for programs on the library.
+/// In the order of the members. `None` for programs on the library.
 pub(crate) async fn announced(
     node: &Node,
     members: &[&Member],

@@ -15,16 +15,15 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-/// What one agent asks another about itself. Release 0.4 gives no answer.
+/// What one agent asks another about itself.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Inquiry {
-    /// The sites that a gateway does not reach. Release 0.5 gives no answer either.
+    /// The sites that a gateway does not reach.
     #[cfg(feature = "sites")]
     UnreachableSites,
     Problems,
     Restart,
-    /// Since release 0.6.
     Files,
 }
 

@@ -1,7 +1,7 @@
 //! Remembers the parts of the indexes that listings of both kinds of keys have reported.
 //!
 //! Such an index is a sum, or its hash. With its parts, a watcher waits without reading the Raft log
-//! first, and also if the leader is of an older release, whose index rises with every write there.
+//! first.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};

@@ -150,18 +150,10 @@ fn each_template_grants_its_rules_and_is_returned_as_sent() {
 }
 
 #[test]
-fn templated_policies_wait_for_the_last_older_agent_and_have_a_version_that_it_refuses() {
+fn only_records_with_templated_policies_have_the_second_version() {
     let agent = start();
-    let older = agent.network().node("older").release_tag("0.7.3".to_owned());
-    let older = block_on(older.join([agent.gossip.clone()]).start()).unwrap();
-    sleep(Duration::from_secs(2));
     let body = json!({ "TemplatedPolicies": [{ "TemplateName": "builtin/dns" }] });
 
-    let refusal = agent.put("/v1/acl/token", body.to_string().as_bytes());
-    assert!(refusal.status == 400 && refusal.text().contains("older"), "{}", refusal.text());
-
-    block_on(older.leave()).unwrap();
-    sleep(Duration::from_secs(2));
     for (body, version) in [(body, "v2"), (json!({}), "v1")] {
         let key = path_of(&put(&agent, "token", &body));
         let node = agent.app().node.clone();

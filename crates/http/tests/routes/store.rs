@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tidings_server::backup::store::{Format, Item, Writer};
+use tidings_server::backup::store::{Item, Writer};
 use tidings_store::{Bytes, record};
 
 use crate::support::{Agent, Answer, eventually, sleep};
@@ -245,7 +245,7 @@ fn an_imported_lifetime_counts_from_the_clocks_of_the_owners() {
     let (cluster, _members) = Cluster::with(["x"]);
     let bytes = Bytes::from(&b"k"[..]);
     let value = record::Value::Bytes(bytes.clone());
-    let mut file = Writer::new(Vec::new(), Format::First).unwrap();
+    let mut file = Writer::new(Vec::new()).unwrap();
     file.push(&Item { key: bytes.into(), value, deadline_ms: Some(5000) }).unwrap();
 
     let answer = cluster.agent().put("/v1/tidings/store-backup?relative", &file.finish().unwrap());
@@ -263,7 +263,7 @@ fn a_restore_with_keep_replaces_nothing_that_clients_write_meanwhile() {
     for key in keys.iter().map(String::as_str).chain(["missing"]) {
         assert_eq!(cluster.key("PUT", key, b"old").status, 200);
     }
-    let mut backup = Writer::new(Vec::new(), Format::First).unwrap();
+    let mut backup = Writer::new(Vec::new()).unwrap();
     for key in keys.iter().map(String::as_str).chain(["missing"]) {
         assert_eq!(cluster.key("DELETE", key, b"").text(), "true");
         let value = record::Value::Bytes(b"old"[..].into());

@@ -6,7 +6,6 @@
 use tidings_proto::Config;
 use tidings_proto::base::policy::{Mode, Policy};
 use tidings_proto::config::{Broadcast, Damping, Detector, PeerChoice, SplitPolicy};
-use tidings_sim::wire_version::WireVersion;
 use tidings_sim::work::Work;
 
 use super::action::ActionKind;
@@ -185,13 +184,8 @@ fn remove(item: &mut Item, setting: &Entry) {
     }
 }
 
-/// A node also leaves the tree beside an older member.
 fn gossips_keys(scenario: &Scenario) -> bool {
-    let mut members = scenario.node_specs.members.iter();
-    members.any(|member| {
-        member.config.broadcast == Broadcast::Gossip
-            || member.wire_version == Some(WireVersion::Older)
-    })
+    any_node(scenario, |config| config.broadcast == Broadcast::Gossip)
 }
 
 fn any_node(scenario: &Scenario, holds: fn(&Config) -> bool) -> bool {

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tidings_proto::Config;
 use tidings_settings as setting;
-use tidings_sim::wire_version::{OLDER_PROTOCOL, WireVersion};
+use tidings_sim::wire_version::WireVersion;
 
 use super::document::{Item, ScenarioError, Section, Value};
 use super::network::RegionMap;
@@ -127,13 +127,9 @@ fn read_group(
             Some(found.ok_or_else(|| group.refuse_value("region", item, &expected))?)
         }
     };
-    let wire_version =
-        group.optional("version", "1, 2 to 255, \"newer\" or \"older\"", wire_version)?.flatten();
+    let wire_version = group.optional("version", "1 to 255, or \"newer\"", wire_version)?.flatten();
     let later = group.optional("later", "true or false", value::flag)?.unwrap_or(false);
-    let mut config = config(group, Some(base), load)?;
-    if wire_version == Some(WireVersion::Older) {
-        config.limits.protocol = OLDER_PROTOCOL;
-    }
+    let config = config(group, Some(base), load)?;
     let member = Member { name: name.clone(), config, tags, wire_version, later };
     node_specs.roster.groups.push(name.clone());
     match count {
@@ -155,7 +151,6 @@ fn is_name(name: &str) -> bool {
 fn wire_version(value: &Value) -> Option<Option<WireVersion>> {
     match value {
         Value::Text(text) if text == "newer" => Some(Some(WireVersion::Newer)),
-        Value::Text(text) if text == "older" => Some(Some(WireVersion::Older)),
         Value::Whole(1) => Some(None),
         Value::Whole(n @ 2..=255) => Some(Some(WireVersion::Version(*n as u8))),
         _ => None,

@@ -313,9 +313,6 @@ pub struct Traffic {
     /// The share of all bytes whose cause is known.
     pub accounted: f64,
     pub updates_sent: u64,
-    /// The former name of `updates_sent`, for scripts that read the JSON.
-    #[doc(hidden)]
-    pub rumours_sent: u64,
     /// Updates that the receiver already had, and their bytes.
     pub duplicates: u64,
     pub duplicate_bytes: u64,

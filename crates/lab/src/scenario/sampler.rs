@@ -205,7 +205,6 @@ impl Sampler {
             by_cause,
             accounted: if bytes == 0 { 1.0 } else { spent.total() as f64 / bytes as f64 },
             updates_sent: spent.updates_sent,
-            rumours_sent: spent.updates_sent,
             duplicates: spent.duplicates,
             duplicate_bytes: spent.bytes_duplicate,
             inbound_max_over_mean: (mean > 0.0).then(|| most / mean),

@@ -163,7 +163,4 @@ pub enum FlagRefused {
     Reason,
     /// The stage would tolerate the failure of more than half of its members.
     Tolerance,
-    /// The stage would tolerate failures, but a live member runs a release that stops it at the
-    /// first one.
-    OlderMember,
 }

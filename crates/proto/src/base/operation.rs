@@ -124,6 +124,4 @@ pub enum OperationError {
     Length,
     /// A map cannot contain a map.
     Nested,
-    /// The value has reached its limit of 1,024 writers.
-    Writers,
 }

@@ -93,7 +93,7 @@ pub struct Answer {
     pub members: u64,
     pub state: u64,
     pub answers: Vec<ReceiptAnswer>,
-    /// `None` if it was not requested, or the member does not sign, or runs a release before 0.6.
+    /// `None` if it was not requested, or the member does not sign.
     pub signed: Option<SignedReport>,
 }
 

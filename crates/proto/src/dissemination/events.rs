@@ -72,7 +72,7 @@ impl StoredEvent {
         (FIELDS_BYTES_MAX + self.from.len() + self.bytes()).div_ceil(PART_BYTES_MAX) as u8
     }
 
-    /// Whether members before version 5 of the protocol cannot read it.
+    /// Whether datagrams carry it in parts.
     pub fn is_large(&self) -> bool {
         self.payload.len() > SMALL_EVENT_BYTES_MAX
     }

@@ -4,7 +4,7 @@ use crate::limits::{BATCH_BYTES_MAX, BATCH_UPDATES_MAX};
 use crate::wire::batch::PackedFrames;
 use crate::wire::frame::Frames;
 
-/// What the receiver can read, and the settings allow.
+/// What the settings allow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Packing {
     #[default]

@@ -277,10 +277,6 @@ impl fmt::Display for JoinFailure {
     }
 }
 
-/// What a key holds that cannot change its kind yet.
-pub(crate) const DELETED_KIND: &str = "deleted value";
-const NOT_COLLECTED: &str = "the deleted key had another kind: upgrade all members, or wait until \
-    the delete is garbage-collected";
 const OUTCOME_UNKNOWN: &str = "outcome unknown: the data directory does not accept writes, but this \
     one may be stored and take effect after a restart";
 
@@ -317,14 +313,13 @@ impl CommandError {
             ),
             CommandError::Tag { key, expected } => write!(f, "tag {key:?}: expected {expected}"),
             CommandError::EventLength { what, bytes, max } => {
-                put_event_length(f, what, *bytes, *max)
+                write!(f, "event {what} of {bytes} bytes: expected at most {max}")
             }
             CommandError::UnknownMember { name } => write!(f, "no member is named {name:?}"),
             CommandError::MemberAlive { name } => {
                 write!(f, "{name:?} is alive: run `tidings leave` on that node instead")
             }
             CommandError::JoinFailed { addr, reason } => put_join_failed(f, (*addr, *reason)),
-            CommandError::Kind { holds: DELETED_KIND } => f.write_str(NOT_COLLECTED),
             CommandError::Kind { holds } => {
                 write!(f, "the key holds a {holds}: to change its kind, delete the key first")
             }
@@ -441,19 +436,6 @@ fn put_not_admitted(f: &mut fmt::Formatter<'_>, reason: JoinFailure) -> fmt::Res
     )
 }
 
-fn put_event_length(
-    f: &mut fmt::Formatter<'_>,
-    what: &str,
-    bytes: usize,
-    max: usize,
-) -> fmt::Result {
-    write!(f, "event {what} of {bytes} bytes: expected at most {max}")?;
-    if max == SMALL_EVENT_BYTES_MAX {
-        f.write_str(" while a live or failed member has a release before 0.6")?;
-    }
-    Ok(())
-}
-
 fn put_only_copy(f: &mut fmt::Formatter<'_>, entries: usize) -> fmt::Result {
     write!(f, "no other live member has confirmed {entries} of its keys")
 }
@@ -528,9 +510,6 @@ impl fmt::Display for OperationError {
             OperationError::Nested => {
                 f.write_str("a map within a map: expected a field of another kind")
             }
-            OperationError::Writers => {
-                write!(f, "too many writers: expected at most {WRITERS_MAX}")
-            }
         }
     }
 }
@@ -547,10 +526,6 @@ impl fmt::Display for FlagRefused {
                 f.write_str("share: expected 0.01 to 100 %, a zone of 1 to 128 bytes")
             }
             FlagRefused::Tolerance => f.write_str("tolerated failures: expected 0 to 50 %"),
-            FlagRefused::OlderMember => f.write_str(
-                "a member of a release before 0.6 would stop the stage at the first failure: \
-                 upgrade all members, or tolerate no failures",
-            ),
             FlagRefused::Reason => {
                 write!(f, "reason: expected 1 to {FLAG_REASON_BYTES_MAX} bytes")
             }

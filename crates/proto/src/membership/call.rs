@@ -25,8 +25,6 @@ pub enum Request {
     Accept(Proposal),
     /// Tells the members that the caller's edition was chosen.
     Chosen,
-    /// Tells members of release 0.5 that a majority has answered a count which began this long ago.
-    Counted(Duration),
 }
 
 /// The state of a member after it has handled a call.
@@ -47,7 +45,7 @@ impl Request {
     }
 
     pub fn is_result(&self) -> bool {
-        matches!(self, Request::Chosen | Request::Counted(_))
+        *self == Request::Chosen
     }
 }
 
@@ -72,10 +70,6 @@ impl Call {
                     proposal.put(out);
                 }
                 Request::Chosen => out.push(CHOSEN),
-                Request::Counted(age) => {
-                    out.push(COUNTED);
-                    put_varint(out, age.as_millis() as u64);
-                }
             }
             RollOrigin::put(self.origin, out);
         });
@@ -90,7 +84,6 @@ impl Call {
             PREPARE => Request::Prepare(Ballot::read(&mut reader)?),
             ACCEPT => Request::Accept(Proposal::read(&mut reader)?),
             CHOSEN => Request::Chosen,
-            COUNTED => Request::Counted(read_age(&mut reader)?),
             _ => return Err(DecodeError::Invalid("request")),
         };
         Ok(Call { round, edition, request, origin: RollOrigin::read(&mut reader)? })
@@ -132,7 +125,7 @@ const COUNT: u8 = 0;
 const PREPARE: u8 = 1;
 const ACCEPT: u8 = 2;
 const CHOSEN: u8 = 3;
-const COUNTED: u8 = 4;
+// 4 is retired.
 
 #[cfg(test)]
 mod tests {
@@ -159,7 +152,6 @@ mod tests {
             Request::Prepare(ballot),
             Request::Accept(proposal.clone()),
             Request::Chosen,
-            Request::Counted(Duration::from_millis(70)),
         ];
         for request in requests {
             let call = Call { round: 7, edition, request, origin };

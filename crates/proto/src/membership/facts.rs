@@ -48,48 +48,13 @@ pub struct Facts {
     pub proof: Option<Arc<RecordProof>>,
 }
 
-/// The first version that understands extended entries, and services under a writer id.
-pub const EXTENDED_SINCE: u8 = 3;
-/// The first version that relays updates along the shared tree.
-pub const TREE_SINCE: u8 = EXTENDED_SINCE;
-/// The first version that answers the opening of a lasting stream.
-pub const STREAMS_SINCE: u8 = EXTENDED_SINCE;
-/// The first version that answers roll calls.
-pub const ROLL_SINCE: u8 = 4;
-/// The first version whose members read compressed messages.
-pub const COMPRESSION_SINCE: u8 = 4;
-/// The first version whose members expect joins and accusations along the broadcast tree.
-pub const CHANGES_IN_TREE_SINCE: u8 = 4;
-/// The first version whose members read mergeable values of any size, and responses in pieces.
-pub const PIECES_SINCE: u8 = 5;
-/// The first version that answers a comparison by ranges of keys.
-pub const RANGES_SINCE: u8 = 5;
-/// The first version whose members read batches.
-pub const BATCHES_SINCE: u8 = 5;
-/// The first version whose members say in a datagram how far they have delivered events.
-pub const EVENT_CHECKS_SINCE: u8 = 5;
-/// The first version whose members read events that are too large for a datagram.
-pub const LARGE_EVENTS_SINCE: u8 = 5;
-/// The first version whose members take the questions of programs on a lasting stream.
-pub const QUESTION_STREAMS_SINCE: u8 = 5;
-/// The first version whose members let the stage of a flag tolerate failures.
-pub const TOLERANCE_SINCE: u8 = 5;
-/// The first version that reads signed changes, compares by spans, and forgets signed services.
-pub const SIGNED_CHANGES_SINCE: u8 = 5;
-/// The first version whose members hold the keys of other members.
-pub const MEMBER_KEYS_SINCE: u8 = 5;
-/// The first version whose members hold things only while their roll is confirmed.
-pub const CONFIRMATIONS_SINCE: u8 = 5;
-/// The first version whose members read records with the extra room for status tags.
-const LONG_FACTS_SINCE: u8 = 5;
 /// The bits of [`Facts::place`] that stand for the zone.
 pub const ZONE_OF_PLACE: u64 = !0 << 40;
 
-/// The lowest bit of the flags. The other bits hold the version of the protocol minus 1, because
-/// the first release leaves them 0.
+/// The lowest bit of the flags. The other bits hold the version of the protocol minus 1.
 const HAS_REPLACES: u8 = 1;
 
-/// How large the facts of a member may be for their readers.
+/// How large the facts of a member may be, without its status tags and with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecordRoom {
     Short,
@@ -97,10 +62,6 @@ pub(crate) enum RecordRoom {
 }
 
 impl RecordRoom {
-    pub(crate) fn of_reader(protocol: u8) -> RecordRoom {
-        if protocol >= LONG_FACTS_SINCE { RecordRoom::Long } else { RecordRoom::Short }
-    }
-
     pub(crate) fn holds(self, bytes: usize, tags: usize) -> bool {
         match self {
             RecordRoom::Short => bytes <= FACTS_BYTES_MAX && tags <= TAGS_MAX,

@@ -16,7 +16,7 @@ pub struct Roll {
     edition: Edition,
     /// Short ids in ascending order.
     members: Arc<[u64]>,
-    /// Unknown if a release before 0.6 has begun this roll.
+    /// A roll that release 0.5 has stored has none, and nor do its later editions.
     origin: Option<RollOrigin>,
 }
 
@@ -141,7 +141,7 @@ impl RollOrigin {
         put_u64(out, origin.map_or(0, |origin| origin.0.get()));
     }
 
-    /// What an earlier release has written ends before this field.
+    /// A stored roll without an origin ends before this field.
     pub fn read(reader: &mut Reader<'_>) -> Decoded<Option<RollOrigin>> {
         if reader.is_empty() {
             return Ok(None);

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::facts::{EXTENDED_SINCE, Facts};
+use super::facts::Facts;
 use super::known::KnownMember;
 use super::record::{Precedence, Standing};
 use crate::base::hash::{Fingerprint, HashKey, domain};
@@ -140,8 +140,6 @@ pub struct Table {
     /// How many of them are unconfirmed, and how many are forgotten.
     unconfirmed: usize,
     forgotten: usize,
-    /// Members with a version of the protocol before [`EXTENDED_SINCE`].
-    older: Vec<Slot>,
     fingerprint: Fingerprint,
     /// Increases with every visible change of the table.
     index: u64,
@@ -173,7 +171,6 @@ impl Table {
             recontacted: 0,
             unconfirmed: 0,
             forgotten: 0,
-            older: Vec::new(),
             fingerprint: Fingerprint::default(),
             index: 1,
             layout: 0,
@@ -268,8 +265,6 @@ impl Table {
 
     fn replace_facts(&mut self, slot: Slot, facts: Arc<Facts>) {
         self.layout += u64::from(self.facts(slot).place != facts.place);
-        self.older.retain(|&other| other != slot);
-        self.older.extend((facts.protocol < EXTENDED_SINCE).then_some(slot));
         let renamed = self.facts(slot).name != facts.name;
         if renamed {
             let hash = name_hash(&self.facts(slot).name);
@@ -313,7 +308,6 @@ impl Table {
         self.by_name.remove(name, slot);
         self.by_id.remove(self.id(slot).short(), slot);
         self.facts[slot as usize] = None;
-        self.older.retain(|&other| other != slot);
         self.free.push(slot);
         self.record_change(slot);
     }
@@ -380,11 +374,6 @@ impl Table {
 
     pub fn find_short(&self, short: u64) -> Option<Slot> {
         self.by_id.find(short, |slot| self.id(slot).short() == short)
-    }
-
-    /// The members that run an older release, whatever their standing.
-    pub fn older(&self) -> &[Slot] {
-        &self.older
     }
 
     /// The member with the same facts as this record, if its facts have not changed. The facts
@@ -622,7 +611,6 @@ impl Table {
         let (facts, by_id) = (&self.facts, &mut self.by_id);
         by_id.insert(in_use(facts, slot).id.short(), slot, |s| in_use(facts, s).id.short());
         self.index_name(slot);
-        self.older.extend((self.facts(slot).protocol < EXTENDED_SINCE).then_some(slot));
         slot
     }
 

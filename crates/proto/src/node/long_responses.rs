@@ -52,7 +52,7 @@ impl Node {
     /// the response stays empty, which means "ask again later".
     pub(super) fn split_if_long(&mut self, peer: NodeId, response: &mut Vec<u8>) {
         let limits = self.env.config.limits;
-        if response.len() <= limits.message_bytes() || !self.replica().reads_pieces(peer) {
+        if response.len() <= limits.message_bytes() {
             return;
         }
 

@@ -7,7 +7,7 @@ use super::signed::{KeyDelivery, Signed, SignedCx};
 use super::{Node, View};
 use crate::base::id::NodeId;
 use crate::io::CommandError;
-use crate::membership::facts::{Facts, MEMBER_KEYS_SINCE};
+use crate::membership::facts::Facts;
 use crate::signed::collection::Collection;
 use crate::signed::content::Content;
 use crate::signed::run::MemberRun;
@@ -38,7 +38,6 @@ impl Node {
     pub(super) fn receiver_in(&mut self, collection: Collection) -> Option<SignedCx<'_>> {
         match collection {
             Collection::SignedState => self.signed(),
-            Collection::MemberKeys if self.swim.me().protocol < MEMBER_KEYS_SINCE => None,
             Collection::MemberKeys => Some(self.begin_member_keys()),
         }
     }

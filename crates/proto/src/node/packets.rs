@@ -7,7 +7,6 @@ use super::Node;
 use super::env::{Handled, Phase, Source};
 use super::gossip::admission::{RateLimitKey, Usefulness, is_update};
 use super::signed::Route;
-use super::swim::Replicated;
 use crate::aggregation::message::AverageExchange;
 use crate::base::id::NodeId;
 use crate::config::Damping;
@@ -19,7 +18,6 @@ use crate::dissemination::forwarded::Forwarding;
 use crate::dissemination::interest::Interest;
 use crate::dissemination::pull::Pull;
 use crate::dissemination::trail::Provenance;
-use crate::dissemination::tree::MemberRange;
 use crate::io::Alarm;
 use crate::limits::STREAM_BYTES_MAX;
 use crate::membership::call::{self, Call};
@@ -29,7 +27,7 @@ use crate::signed::collection::Collection;
 use crate::state::delta::EntryDelta;
 use crate::state::entry::{Advert, Entry};
 use crate::state::garbage::{CollectRequest, CollectResponse};
-use crate::wire::codec::{DecodeError, Reader};
+use crate::wire::codec::DecodeError;
 use crate::wire::compression::plain_frames;
 use crate::wire::frame::{Frames, kind};
 use crate::wire::packet::{self, Unreadable};
@@ -94,7 +92,6 @@ impl Node {
         let read = match body.first() {
             Some(&kind::HANDOVER) => self.on_tree_packet(body, sender),
             Some(&kind::TREE_ACK) => self.on_tree_ack(body, sender),
-            Some(&kind::BRANCH) => self.on_branch(body, sender, from),
             _ => self.on_frames(body, sender, from),
         };
         self.env.stats.drop_malformed += u64::from(read.is_err());
@@ -124,26 +121,6 @@ impl Node {
             _ => self.env.stats.drop_unsigned += 1,
         }
         Ok(())
-    }
-
-    /// Handles an event that an older release sends along its own tree.
-    fn on_branch(
-        &mut self,
-        body: &[u8],
-        sender: NodeId,
-        from: SocketAddr,
-    ) -> Result<Usefulness, DecodeError> {
-        let find =
-            |wanted| Frames::new(body).flatten().find(|it| it.0 == wanted).unwrap_or_default().1;
-        let range = MemberRange::read(&mut Reader::new(find(kind::BRANCH)))?;
-        let event = StoredEvent::decode(find(kind::EVENT), &self.env.key, self.env.now.mono)?;
-        let before = self.replica.fingerprint();
-        let usefulness = self.on_frames(body, sender, from)?;
-        if let Some((event, to)) = event.zip(self.swim.address_of(sender)) {
-            let is_new = self.replica.fingerprint() != before;
-            self.gossip().take_branch(&event, range, is_new, to);
-        }
-        Ok(usefulness)
     }
 
     /// Handles the frames of a datagram. Most updates are duplicates: those end after one table
@@ -306,7 +283,6 @@ impl Node {
             kind::ROLL_ANSWER => {
                 self.majority().on_roll_answer(&call::RollAnswer::decode(body)?, sender);
             }
-            kind::BRANCH => {} // `on_branch` has read it
             kind::ASK => {
                 self.receipts().on_receipt_request(ReceiptRequest::decode(body)?, sender, from);
             }

@@ -22,8 +22,7 @@ use crate::convergence::signed::SignedReport;
 use crate::convergence::survey::{Goal, Own, Survey};
 use crate::detection::message::Fingerprints;
 use crate::io::{
-    Awaited, CommandError, CommandId, Holder, Missing, MissingReason, Path, Receipt, Receipted,
-    Reply,
+    Awaited, CommandError, CommandId, Holder, Missing, MissingReason, Receipt, Receipted, Reply,
 };
 use crate::limits::{PENDING_ANSWERS_MAX, RECEIPT_ANSWERS_MAX, RECEIPTS_MAX};
 use crate::membership::table::{ME, Slot};
@@ -663,10 +662,7 @@ impl ReceiptsCx<'_> {
 
     /// How the last write of the run arrived here, if that is still known.
     fn delivery_of(&self, run: Run) -> Option<Delivery> {
-        let way = self.gossip.delays().way(Dot { origin: run.origin, seq: run.to })?;
-        // Older releases reject an answer with a path that they do not know.
-        let is_unknown = way.path == Path::Tree && self.swim.has_older_member(self.env.now.mono);
-        Some(if is_unknown { Delivery { path: Path::Gossip, ..way } } else { way })
+        self.gossip.delays().way(Dot { origin: run.origin, seq: run.to })
     }
 
     /// Stores by how much the signed state of a peer differs.

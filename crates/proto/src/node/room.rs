@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{Node, View};
 use crate::base::policy::MEMBER_KEYS;
-use crate::membership::facts::Facts;
+use crate::membership::facts::{Facts, RecordRoom};
 use crate::state::memory::{MemoryBudget, ProcessMemory, of_plain};
 use crate::state::room::Occupancy;
 
@@ -90,9 +90,10 @@ impl<'a> View<'a> {
     /// The other live members whose records may lack the room for a status tag of so many bytes.
     pub fn crowded_members(&self, bytes: usize) -> impl Iterator<Item = &'a Facts> + use<'a> {
         let table = self.node.swim.table();
-        let room = self.node.swim.record_room();
         let others = table.live().iter().map(|&slot| &**table.facts(slot));
-        others.filter(move |facts| !room.holds(facts.bytes.len() + bytes, facts.tags.len() + 1))
+        others.filter(move |facts| {
+            !RecordRoom::Long.holds(facts.bytes.len() + bytes, facts.tags.len() + 1)
+        })
     }
 }
 

@@ -196,7 +196,7 @@ impl Node {
                 kind::MEMBER => records.push((Record::decode(body)?, gone_for.take())),
                 kind::MEMBER_PUSH => {} // the records follow
                 kind::MEMBER_DIGEST => {
-                    self.swim().put_members_page(&MemberDigest::decode(body)?, sender, response);
+                    self.swim().put_members_page(&MemberDigest::decode(body)?, response);
                 }
                 _ => self.env.stats.frame_unknown += 1,
             }

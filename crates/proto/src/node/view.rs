@@ -417,11 +417,6 @@ impl<'a> View<'a> {
         self.node.env.writer
     }
 
-    /// Whether some member runs a release before version 3 of the protocol.
-    pub fn has_older_member(&self) -> bool {
-        self.node.swim.has_older_member(self.node.env.now.mono)
-    }
-
     /// The writes that a client session has seen and this node lacks.
     pub fn missing(&self, session: &Session) -> Vec<Dot> {
         session.missing(self.node.replica.store().vector())
@@ -741,7 +736,7 @@ impl<'a> View<'a> {
     /// Whether this node sends its writes, events and tags along the broadcast tree. It gossips them
     /// if the settings say so, or while a live member runs a release without the tree.
     pub fn uses_tree(&self) -> bool {
-        uses_tree(&self.node.env, self.node.swim.table())
+        uses_tree(&self.node.env)
     }
 
     /// Whether less than half of the byte budget is left, so that updates may have to wait.

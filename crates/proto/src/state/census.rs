@@ -11,8 +11,8 @@ use crate::limits::{Limits, TOMBSTONE_OVERHEAD_BYTES};
 pub struct Census {
     /// The memory that tombstones take.
     pub tombstone_bytes: usize,
-    /// Entries that need version 3 of the protocol.
-    pub extended: usize,
+    /// Entries whose key has changed its kind.
+    pub with_generation: usize,
     /// Values with more writers than [`writers_tolerated`].
     pub crowded: BTreeSet<EntrySlot>,
     /// Values that concurrent writes have taken beyond the limit of one write.
@@ -24,7 +24,7 @@ pub struct Census {
 impl Census {
     pub(super) fn add(&mut self, slot: EntrySlot, entry: &Entry, limits: &Limits) {
         self.tombstone_bytes += tombstone_bytes(entry);
-        self.extended += usize::from(entry.is_extended());
+        self.with_generation += usize::from(entry.fields.generation() > 0);
         let writers = entry.merged.as_ref().map_or(0, |merged| merged.context().writers());
         if writers > writers_tolerated(entry, limits) {
             self.crowded.insert(slot);
@@ -39,7 +39,7 @@ impl Census {
 
     pub(super) fn remove(&mut self, slot: EntrySlot, entry: &Entry) {
         self.tombstone_bytes -= tombstone_bytes(entry);
-        self.extended -= usize::from(entry.is_extended());
+        self.with_generation -= usize::from(entry.fields.generation() > 0);
         self.crowded.remove(&slot);
         self.oversized.remove(&slot);
         self.estimated.remove(&slot);

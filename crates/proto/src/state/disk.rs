@@ -24,15 +24,13 @@ const ENTRY: u8 = b'E';
 const ORIGIN: u8 = b'V';
 const MEMBER: u8 = b'M';
 const EPOCHS: u8 = b'F';
+/// A marker that releases up to 0.8 have stored. It has no effect.
 const FORMAT: u8 = b'P';
 /// Signed state. A node with signatures off leaves it as it is.
 const SIGNED: u8 = b'S';
 
-/// This key exists while releases before version 3 of the protocol must not open the directory.
-pub const FORMAT_KEY: &[u8] = &[FORMAT];
-
-/// The roll and this node's votes. Earlier releases report an unknown class as damage. So this key has
-/// the class of the reserved numbers, and its value begins with two zeros, which reserve nothing.
+/// The roll and this node's votes. This key has the class of the reserved numbers, and its
+/// value begins with two zeros, which reserve nothing.
 pub const ROLL_KEY: &[u8] = &[RESERVED, b'R'];
 const NO_NUMBERS: [u8; 16] = [0; 16];
 const ROLL_FORMAT: u8 = 1;
@@ -131,11 +129,6 @@ pub fn origin_at(place: &[u8]) -> Option<NodeId> {
     place.strip_prefix(&[ORIGIN])?.try_into().ok().map(NodeId)
 }
 
-/// Sets or removes [`FORMAT_KEY`].
-pub fn format_change(is_extended: bool) -> DiskChange {
-    (FORMAT_KEY.to_vec(), is_extended.then(|| checked(Vec::new())))
-}
-
 pub fn member_change(facts: &Facts, known: bool) -> DiskChange {
     let mut at = vec![MEMBER];
     put_id(&mut at, facts.id);
@@ -194,8 +187,6 @@ pub struct Recovered {
     pub epochs: Epochs,
     /// The pairs that were given to [`signed_change`].
     pub signed: Vec<(Vec<u8>, Vec<u8>)>,
-    /// Whether [`FORMAT_KEY`] exists.
-    pub is_extended: bool,
     /// Pairs that could not be read. They stay on disk and are reported.
     pub unreadable: usize,
 }
@@ -309,7 +300,7 @@ fn read_pair(
         }
         EPOCHS => into.epochs = Epochs::restore(value).ok()?.with_plausible_floor(now.wall_ms),
         SIGNED => into.signed.push((rest.to_vec(), value.to_vec())),
-        FORMAT => into.is_extended = true,
+        FORMAT => {}
         MEMBER => into.members.push(Facts::decode(value).ok()?),
         _ => return None,
     }

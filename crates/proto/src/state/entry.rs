@@ -10,8 +10,7 @@ use crate::base::id::NodeId;
 use crate::base::operation::Kind;
 use crate::base::time::{Now, Time};
 use crate::limits::{
-    KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, SUPERSEDED_MAX, VALUE_BYTES_MAX, WRITERS_MAX,
-    WRITES_PER_COMMAND_MAX,
+    KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, SUPERSEDED_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX,
 };
 use crate::wire::codec::{
     DecodeError, Decoded, Reader, below_max, put_bytes, put_dot, put_id, put_u32, put_u64,
@@ -60,12 +59,6 @@ impl Entry {
     pub fn merges_with(&self, other: &Entry) -> bool {
         let both = self.merged.is_some() && other.merged.is_some();
         both && self.fields.generation() == other.fields.generation()
-    }
-
-    /// Whether only nodes with version 3 of the protocol can handle this entry.
-    pub fn is_extended(&self) -> bool {
-        let is_new = |it: &Merged| it.last_fold().is_some() || it.context().writers() > WRITERS_MAX;
-        self.fields.generation() > 0 || self.merged.as_deref().is_some_and(is_new)
     }
 
     /// Merges another write to the same key. The result does not depend on the order of the writes.
@@ -388,7 +381,7 @@ impl<'a> Advert<'a> {
         Advert::read(&mut Reader::new(body))
     }
 
-    /// Members before 0.8 state no size.
+    /// Reads an advert, and the size of its entry if that follows.
     pub fn decode_with_size(body: &'a [u8]) -> Decoded<(Advert<'a>, Option<u64>)> {
         let mut r = Reader::new(body);
         let advert = Advert::read(&mut r)?;

@@ -44,7 +44,6 @@ impl TtlAnswer {
         let mut reader = Reader::new(body);
         match reader.varint("TTL")? {
             0 => Ok(TtlAnswer::Unknown),
-            1 if reader.is_empty() => Ok(TtlAnswer::Unknown), // release 0.7 sends no time
             1 => Ok(TtlAnswer::Collected { wall_ms: reader.varint("wall time")? }),
             number if number - 2 <= LIFETIME_MS_MAX => Ok(TtlAnswer::Left(number - 2)),
             _ => Err(DecodeError::Invalid("TTL")),
@@ -112,7 +111,7 @@ impl Store {
     /// The writes with an estimated TTL whose key has changed its kind.
     pub fn estimates_with_generation(&self) -> impl Iterator<Item = Dot> + '_ {
         let census = self.census();
-        let slots = census.estimated.iter().take_while(move |_| census.extended > 0);
+        let slots = census.estimated.iter().take_while(move |_| census.with_generation > 0);
         let entries = slots.map(|&slot| &self.kept(slot).entry);
         entries.filter(|entry| entry.fields.generation() > 0).map(|entry| entry.dot)
     }

@@ -196,7 +196,7 @@ fn read_stage(r: &mut Reader<'_>) -> Decoded<Stage> {
     Ok(Stage { id, value, share })
 }
 
-/// The field names its stage, because an older release keeps it when it begins another stage.
+/// The field names its stage, because a stored one can belong to an earlier stage.
 fn read_tolerance(r: &mut Reader<'_>, stage: Option<&mut Stage>) -> Decoded<()> {
     r.u8("field tag")?;
     let id = ShortDot { writer: r.u64("stage writer")?, seq: r.seq("stage number")? };
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tolerance_that_an_older_release_has_kept_applies_only_to_its_stage() {
+    fn a_tolerance_applies_only_to_its_stage() {
         let encoded = |document: &Document| {
             let mut bytes = Vec::new();
             document.put(&mut bytes);

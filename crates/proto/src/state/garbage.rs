@@ -98,10 +98,9 @@ impl CollectRequest {
             gone: r.u64("gone")?,
             upto: r.hlc("deletes up to")?,
             cut: WriteSet::read(&mut r, CUT_MAX)?,
-            // The requests of older releases end here.
-            forced: !r.is_empty() && r.u8("forced")? != 0,
-            of_deleted: !r.is_empty() && r.u8("of deleted")? != 0,
-            settling: (0..if r.is_empty() { 0 } else { r.count(FOLDED_MAX, 12, "writers")? })
+            forced: r.u8("forced")? != 0,
+            of_deleted: r.u8("of deleted")? != 0,
+            settling: (0..r.count(FOLDED_MAX, 12, "writers")?)
                 .map(|_| Ok(Settling { writer: r.u64("writer")?, digest: r.u32("digest")? }))
                 .collect::<Decoded<_>>()?,
         })

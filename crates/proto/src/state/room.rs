@@ -252,7 +252,6 @@ impl Store {
                 let others = all.memory - own.memory;
                 (own.bytes, own.memory, memory.map(|budget| budget.for_own_room(others)))
             }
-            // Members before 0.6 count everything, and would refuse what goes beyond that.
             Applicant::Client => (all.bytes, all.memory, memory.map(MemoryBudget::for_clients)),
             // If services counted here, a newcomer that gets them first would refuse the last keys.
             Applicant::Peer => (shared.bytes, all.memory, memory.map(MemoryBudget::for_peers)),

@@ -14,8 +14,6 @@ pub struct RecordProof {
     pub exchange: PublicKey,
     /// Whether the member requires signatures.
     pub requires: bool,
-    /// Whether its release accepts the certificates of issuers.
-    pub knows_issuers: bool,
     pub incarnation: u64,
     /// The number of the standing.
     pub standing: u8,
@@ -59,7 +57,6 @@ impl RecordProof {
             incarnation,
             standing,
             requires: mode & 1 == 1,
-            knows_issuers: mode & KNOWS_ISSUERS != 0,
             begins,
             is_sound: OnceLock::new(),
         })
@@ -90,6 +87,6 @@ impl PartialEq for RecordProof {
 }
 
 const FIELD: u8 = 1;
-/// A bit of the mode, which earlier releases ignore.
+/// A mark in the mode, which only release 0.8 reads.
 const KNOWS_ISSUERS: u8 = 2;
 const PURPOSE: &str = "member record";

@@ -13,9 +13,8 @@ pub mod kind {
     pub const NOT_ME: u8 = 6;
     /// Travels next to an ack.
     pub const COORDINATE: u8 = 7;
-    /// Only for members that understand version 2 of the protocol.
     pub const SHORT_PING: u8 = 8;
-    /// Begin the packets of the broadcast tree. Only for version 3 of the protocol.
+    /// Begin the packets of the broadcast tree.
     pub const HANDOVER: u8 = 9;
     pub const TREE_ACK: u8 = 10;
     pub const PULL: u8 = 14;
@@ -33,9 +32,7 @@ pub mod kind {
     pub const VERDICT: u8 = 23;
     pub const REFUTATION: u8 = 24;
     pub const ENTRY_DELTA: u8 = 25;
-    /// The tree for events before version 3 of the protocol. It is answered, but never started.
-    pub const BRANCH: u8 = 26;
-    pub const BRANCH_TAKEN: u8 = 27;
+    // 26 and 27 are retired.
     // Which members have applied a write.
     pub const ASK: u8 = 28;
     pub const ANSWER: u8 = 29;
@@ -75,13 +72,12 @@ pub mod kind {
     pub const REVOCATION: u8 = 52;
     /// Travels next to a ping.
     pub const SIGNED_SUM: u8 = 53;
-    pub const SIGNED_DIGEST: u8 = 54;
+    // 54 is retired.
     pub const SIGNED_END: u8 = 55;
     pub const BLOB_REQUEST: u8 = 56;
     pub const BLOB: u8 = 57;
     pub const DELEGATION: u8 = 64;
 
-    // Only for version 4 of the protocol.
     pub const ROLL_CALL: u8 = 65;
     pub const ROLL_ANSWER: u8 = 66;
     pub const ROLL_REQUEST: u8 = 67;
@@ -93,24 +89,24 @@ pub mod kind {
     /// On a stream: all frames of the message, compressed.
     pub const COMPRESSED: u8 = 71;
 
-    // Only for version 5 of the protocol: a response that is too long for one message.
+    // A response that is too long for one message.
     pub const PIECE: u8 = 72;
     pub const PIECE_REQUEST: u8 = 73;
 
-    // Only for version 5 of the protocol: how far a member has delivered the sender's events, and
+    // How far a member has delivered the sender's events, and
     // events that are too large for a datagram.
     pub const EVENT_CHECK: u8 = 80;
     pub const EVENT_HEAD: u8 = 81;
     pub const EVENT_PART: u8 = 82;
 
-    /// Only for version 5 of the protocol: the frames after a handover, packed.
+    /// The frames after a handover, packed.
     pub const BATCH: u8 = 83;
     /// Holds one frame about documents, which concerns the keys of members and not signed state.
     pub const MEMBER_KEYS: u8 = 84;
     /// In the response to a join, if any member has keys.
     pub const HAS_MEMBER_KEYS: u8 = 85;
 
-    // Only for members that sign, and have version 5 of the protocol.
+    // Only for members that sign.
     pub const SIGNED_CHANGE: u8 = 74;
     pub const SIGNED_SPANS: u8 = 75;
     pub const SIGNED_SPLIT: u8 = 76;
@@ -120,12 +116,12 @@ pub mod kind {
     pub const RANGES_RESPONSE: u8 = 79;
     /// Restricts the following `DELTA_REQUEST` to the keyspaces with room of their own.
     pub const ESSENTIALS: u8 = 86;
-    /// Asks what is left of the TTLs of some writes. Releases before 0.7 skip it.
+    /// Asks what is left of the TTLs of some writes.
     pub const TTL_REQUEST: u8 = 87;
     pub const TTL_RESPONSE: u8 = 88;
-    /// In the response to a join, if the sender has not joined yet. Releases before 0.7 skip it.
+    /// In the response to a join, if the sender has not joined yet.
     pub const STILL_JOINING: u8 = 89;
-    /// Ends a request to join that a search has sent. Releases before 0.8 skip it, and send all members.
+    /// Ends a request to join that a search has sent.
     pub const JOIN_TERMS: u8 = 90;
     /// The whole response of a synced member to a join that has asked only for that.
     pub const HAS_JOINED: u8 = 91;

@@ -101,10 +101,7 @@ impl Channels {
                 Answer::Counts(names.iter().map(count).collect())
             }
             Request::List { kind, pattern } => self.list(*kind, pattern),
-            Request::KeepScript { .. }
-            | Request::FindScript { .. }
-            | Request::ForgetScripts
-            | Request::Claim { .. } => {
+            Request::KeepScript { .. } | Request::FindScript { .. } | Request::ForgetScripts => {
                 return None;
             }
         })

@@ -81,8 +81,7 @@ impl Users {
         (user.is_on && (is_right || user.takes_any_password)).then(|| Arc::clone(user))
     }
 
-    /// Takes the channels from users without a password. Release 0.3 accepts such a file, so it
-    /// cannot be refused.
+    /// Takes the channels from users without a password.
     pub(super) fn close_open_channels(&mut self) {
         for user in self.0.values_mut().filter(|it| it.takes_any_password) {
             Arc::make_mut(user).channels.clear();

@@ -1,8 +1,5 @@
 //! The rules of Consul's templated policies. Service and node identities stand for two of them.
 
-use tidings_proto::View;
-use tidings_proto::base::policy::RELEASE_TAG;
-
 use super::rules::Level::{Read, Write};
 use super::rules::Resource::{Acl, Agent, Key, Node, Query, Service};
 use super::rules::{Rule, quoted};
@@ -64,26 +61,4 @@ pub(super) fn of_service(name: &str) -> Vec<Rule> {
 
 pub(super) fn of_node(name: &str) -> Vec<Rule> {
     vec![Rule::exact(Node, name, Write), Rule::all(Service, Read)]
-}
-
-/// Fails while an agent runs that would refuse the tokens with a templated policy, and raise an alarm.
-pub(super) fn check_members(view: &View<'_>) -> Result<(), AclError> {
-    let is_older = |id| {
-        let facts = view.facts(id);
-        facts.is_some_and(|facts| {
-            facts.tags.get(RELEASE_TAG).is_some_and(|tag| lacks_templates(tag))
-        })
-    };
-    let older = view.members().filter(|member| view.is_live(member.id) && is_older(member.id));
-
-    let Some(first) = older.map(|member| member.name).min() else { return Ok(()) };
-    invalid(format!(
-        "templated policies need release 0.8 on all agents: upgrade {first:?}, and any other that \
-         `tidings members` shows as older"
-    ))
-}
-
-fn lacks_templates(release: &str) -> bool {
-    let minor = release.strip_prefix("0.").and_then(|rest| rest.split('.').next());
-    minor.and_then(|minor| minor.parse::<u32>().ok()).is_some_and(|minor| minor < 8)
 }

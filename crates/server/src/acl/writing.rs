@@ -14,7 +14,7 @@ use super::records::Stored;
 use super::room::limits;
 use super::state::is_built_in;
 use super::validating::{checked_id, invalid};
-use super::{Acl, AclError, KEYSPACE, Kind, Put, Rules, templates};
+use super::{Acl, AclError, KEYSPACE, Kind, Put, Rules};
 use crate::config::tokens::Token;
 
 type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
@@ -81,9 +81,6 @@ impl Acl {
     }
 
     pub(super) async fn put(&self, put: Put, mut new: Stored) -> Result<Stored, AclError> {
-        if new.has_templates() {
-            self.node.query(|view, _| templates::check_members(view)).await??;
-        }
         match &mut new {
             Stored::Policy { policy, parsed } => *parsed = parse(policy.rules.clone()).await?,
             Stored::Token { token, .. } if token.expires_ms.is_some() => self.collect().await?,

@@ -33,7 +33,7 @@ pub struct Stage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<usize>,
     pub here: bool,
-    /// The live members that the stage selects, and all live members. Older agents omit them.
+    /// The live members that the stage selects, and all live members.
     pub members: Option<usize>,
     pub members_total: Option<usize>,
     /// The reasons why it was stopped.
@@ -54,7 +54,7 @@ pub struct StageRequest {
     pub value: Value,
     pub percent: f64,
     pub zone: Option<String>,
-    /// Omitted unless it is set, because older agents refuse it.
+    /// Omitted unless it is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tolerate: Option<f64>,
 }

@@ -30,7 +30,7 @@ pub struct Keyspace {
     pub hot: bool,
     /// False: the defaults apply because nobody declared the keyspace.
     pub declared: bool,
-    /// Only in the list of keyspaces, and not from agents before 0.6.
+    /// Only in the list of keyspaces.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<KeyspaceUsage>,
 }

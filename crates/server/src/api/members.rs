@@ -16,7 +16,7 @@ pub struct Member {
     pub suppressed: bool,
     #[serde(default)]
     pub protocol: u8,
-    /// Watches lack it, and so do the answers of agents before 0.6.
+    /// Watches lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<String>,
     pub tags: BTreeMap<String, String>,
@@ -24,26 +24,17 @@ pub struct Member {
 
 impl Member {
     pub fn with_release(member: &tidings::Member, announced: Option<String>) -> Member {
-        let release = announced.unwrap_or_else(|| releases_with(member.protocol).to_owned());
+        let release = announced.unwrap_or_else(|| UNKNOWN_RELEASE.to_owned());
         Member { release: Some(release), ..member.into() }
     }
 
     pub fn release(&self) -> &str {
-        self.release.as_deref().unwrap_or(releases_with(self.protocol))
+        self.release.as_deref().unwrap_or(UNKNOWN_RELEASE)
     }
 }
 
-/// All that is known of a member that announces no release.
-fn releases_with(protocol: u8) -> &'static str {
-    match protocol {
-        0 => "unknown",
-        1 => "0.1",
-        2 => "0.2",
-        3 => "0.3-0.4",
-        4 => "0.5",
-        5.. => "0.6+",
-    }
-}
+/// Programs on the library announce no release.
+const UNKNOWN_RELEASE: &str = "unknown";
 
 impl From<&tidings::Member> for Member {
     fn from(member: &tidings::Member) -> Member {

@@ -1,7 +1,7 @@
 //! The shapes of the JSON that handlers write and commands read.
 //!
-//! Commands also read the answers of older agents, so a field that is added needs a default. With
-//! `--json` they print the answer as it came, which keeps the fields of newer agents.
+//! Commands also read the answers of the previous release, so a field that is added needs a default.
+//! With `--json` they print the answer as it came, which keeps the fields of newer agents.
 
 pub mod aggregate;
 pub mod browse;
@@ -10,7 +10,6 @@ pub mod catalog;
 pub mod conflict;
 #[cfg(feature = "consensus")]
 pub mod consensus;
-pub mod deprecated;
 pub mod events;
 pub mod flags;
 pub mod keyspace;
@@ -37,8 +36,3 @@ pub mod take_over;
 pub mod verdict;
 pub mod watch;
 pub mod writers;
-
-/// The default of a switch that older agents omit because it was always on.
-fn yes() -> bool {
-    true
-}

@@ -26,16 +26,6 @@ pub struct Receipt {
     pub certificate: Option<Certificate>,
 }
 
-/// Which members have the same state.
-#[derive(Serialize, Deserialize)]
-pub struct Agreement {
-    #[serde(flatten)]
-    pub receipt: Receipt,
-    /// What could not be compared.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub warning: Option<String>,
-}
-
 /// How a write reached each live member.
 #[derive(Serialize, Deserialize)]
 pub struct Trace {

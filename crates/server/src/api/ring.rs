@@ -73,7 +73,7 @@ pub struct Report {
     /// Keys that it remembers for members that have missed a write.
     pub hints: usize,
     pub bytes: u64,
-    /// Of its files, and what is left beside them; `null` for a member of an earlier release.
+    /// Of its files, and what is left beside them.
     #[serde(default)]
     pub disk_bytes: Option<u64>,
     #[serde(default)]

@@ -9,8 +9,6 @@ pub struct KeyStatus {
     pub in_use: bool,
     pub held_by: usize,
     pub missing: Vec<String>,
-    /// An agent of release 0.1 omits this, because it lists only its own keys.
-    #[serde(default = "super::yes")]
     pub in_keyring: bool,
 }
 

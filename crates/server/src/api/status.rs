@@ -13,7 +13,6 @@ use super::verdict::Verdict;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
-    /// An older agent reports none.
     pub verdict: Option<Verdict>,
     pub name: String,
     pub id: String,
@@ -24,7 +23,7 @@ pub struct Status {
     pub cluster: String,
     pub profile: String,
     pub http: String,
-    /// The address for DNS, or `off`. Release 0.4 lacks it.
+    /// The address for DNS, or `off`.
     #[serde(default)]
     pub dns: Option<String>,
     /// A hash of each file with secrets or certificates that is in use, by its setting. Only a
@@ -40,7 +39,6 @@ pub struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signatures: Option<Signatures>,
     pub version: String,
-    /// An agent of the first release reports none.
     pub protocol: Option<Protocol>,
     /// Missing if this agent knows no Raft log, and has neither `voter` nor `strong`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,7 +49,7 @@ pub struct Status {
     pub pid: u32,
     pub uptime_ms: u64,
     pub resident_bytes: u64,
-    /// Missing if the system reports no limit, and before 0.6.
+    /// Missing if the system reports no limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory: Option<MemoryLimits>,
     /// By keyspace, including the reserved ones.
@@ -65,7 +63,6 @@ pub struct Status {
     pub fingerprints: Fingerprints,
     /// The normal time for gossip to reach all members. The tree is faster.
     pub spread_ms: f64,
-    /// An agent of 0.2 or older reports none, and gossips.
     pub broadcast: Option<Broadcast>,
     pub timers: Option<Timers>,
     /// `null`: the rate of gossip is as configured.
@@ -74,8 +71,6 @@ pub struct Status {
     pub owning: String,
     pub local_health: u32,
     pub updates_pending: usize,
-    /// The former name of `updates_pending`.
-    pub rumours_waiting: usize,
     pub seeds: Vec<String>,
     pub state_groups: StateGroups,
     pub quiet: Quiet,
@@ -197,7 +192,7 @@ pub struct Fingerprints {
 pub struct Broadcast {
     /// `tree`, `gossip` or `sync`, as in a trace.
     pub path: String,
-    /// `setting`, `older_member`, `byte_budget` or `gossip_off`.
+    /// `setting`, `byte_budget` or `gossip_off`.
     pub why: String,
     /// The branches of the tree at each step, which no target for gossip changes.
     pub branches: usize,
@@ -213,12 +208,7 @@ pub struct Timers {
     pub transmit_factor: f64,
     pub probe_period_ms: f64,
     pub probe_timeout_ms: f64,
-    #[serde(default = "super::yes")]
     pub gossip: bool,
-    /// The former name of `gossip`.
-    #[serde(default = "super::yes")]
-    pub rumours: bool,
-    #[serde(default = "super::yes")]
     pub anti_entropy: bool,
     #[serde(default)]
     pub detector: String,
@@ -282,8 +272,6 @@ pub struct Quiet {
 pub struct Delays {
     pub count: u64,
     pub by_sync: u64,
-    /// The former name of `by_sync`.
-    pub by_session: u64,
     pub mean_hops: f64,
     pub p50_ms: Option<f64>,
     pub p90_ms: Option<f64>,
@@ -305,7 +293,6 @@ pub struct Alarm {
     pub began_ms: Option<u64>,
     /// `null` while it is open.
     pub ended_ms: Option<u64>,
-    #[serde(default = "super::yes")]
     pub open: bool,
     pub alarm: String,
     pub text: String,

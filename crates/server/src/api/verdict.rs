@@ -12,7 +12,7 @@ pub struct Verdict {
     /// How many failed members are ordinary losses of autoscaled hosts, and so no problem.
     #[serde(default)]
     pub expected_losses: usize,
-    /// The same for all members together, with one problem for each cause. Release 0.4 lacks it.
+    /// The same for all members together, with one problem for each cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<Box<Verdict>>,
 }
@@ -27,7 +27,7 @@ pub struct Problem {
     pub cost: String,
     /// What the operator should do.
     pub next: String,
-    /// In the verdict of the cluster: `what` in about a dozen words. Release 0.5 lacks it.
+    /// In the verdict of the cluster: `what` in about a dozen words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub headline: Option<String>,
     /// There too: the members that report it.

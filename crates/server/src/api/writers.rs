@@ -10,8 +10,7 @@ use tidings::{Members, NodeId};
 pub struct Author {
     /// The id of the member; that of the writer if this agent does not know the member.
     pub node: String,
-    /// The id under which the write is numbered. Older agents omit it, as it equals `node` there.
-    #[serde(default)]
+    /// The id under which the write is numbered.
     pub writer: String,
 }
 

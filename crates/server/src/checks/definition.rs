@@ -46,8 +46,6 @@ pub enum Source {
     /// A service file. Only these can run scripts, and only if the agent's settings allow it.
     File {
         scripts: bool,
-        /// Whether a forbidden script is an error. Otherwise its check is critical.
-        strict: bool,
     },
 }
 
@@ -113,14 +111,6 @@ impl Probe {
         Duration::from_secs(if matches!(self, Probe::Script(_)) { 30 } else { 10 })
     }
 
-    /// Whether the check begins with TLS.
-    pub(super) fn needs_tls(&self) -> bool {
-        match self {
-            Probe::Http(probe) => probe.url.to_lowercase().starts_with("https:"),
-            _ => self.tls().is_some(),
-        }
-    }
-
     pub(super) fn tls(&self) -> Option<&Tls> {
         match self {
             Probe::Http(probe) => Some(&probe.tls),
@@ -149,9 +139,9 @@ impl Definition {
         };
         unsupported::check_namespace(fields, source)?;
         let port = ports::service_port(fields, source)?;
-        let id = match fields.id("ID")? {
+        let id = match fields.word("ID")? {
             Some(id) => id,
-            None => fields.id("Name")?.unwrap_or_default(),
+            None => fields.word("Name")?.unwrap_or_default(),
         };
         let mut service = Service::new(name, port).id(&id);
         service.ports = ports::named_ports(fields);
@@ -209,9 +199,9 @@ impl CheckDefinition {
     ) -> Result<CheckDefinition, String> {
         unsupported::check_namespace(fields, source)?;
         let probe = probe::read(fields, source)?;
-        let id = match fields.id("CheckID")? {
+        let id = match fields.word("CheckID")? {
             Some(id) => id,
-            None => fields.id("ID")?.unwrap_or_else(|| id.to_owned()),
+            None => fields.word("ID")?.unwrap_or_else(|| id.to_owned()),
         };
         let initial = initial_health(fields, source)?;
         let interval = fields.duration("Interval")?;
@@ -356,14 +346,14 @@ mod tests {
     #[test]
     fn a_file_with_an_invalid_named_port_is_refused() {
         let text = br#"{"name": "web", "ports": [{"port": 70000, "default": true}]}"#;
-        let source = Source::File { scripts: false, strict: false };
+        let source = Source::File { scripts: false };
         let error = Definition::read(&Fields::parse(text).unwrap(), source).err().unwrap();
         assert!(error.contains("65535"), "{error}");
     }
 
     #[test]
     fn only_a_script_gets_thirty_seconds_by_default() {
-        let source = Source::File { scripts: true, strict: true };
+        let source = Source::File { scripts: true };
         for (mut check, seconds) in [
             (json!({ "Args": ["true"] }), 30),
             (json!({ "Args": ["true"], "Timeout": "5s" }), 5),

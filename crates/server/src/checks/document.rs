@@ -29,8 +29,6 @@ pub(super) enum Origin {
     Program,
     /// Spaces around a word are not part of it.
     Typed,
-    /// The same, except in IDs: some of them differ in nothing else.
-    TypedWithExactIds,
 }
 
 impl Fields {
@@ -119,19 +117,6 @@ impl Fields {
     /// A text of which spaces at the ends are no part, such as a name or an address.
     pub(crate) fn word(&self, name: &str) -> Result<Option<String>, String> {
         Ok(self.text(name)?.map(|text| self.trimmed(text)))
-    }
-
-    /// A word that identifies a service or a check.
-    pub(super) fn id(&self, name: &str) -> Result<Option<String>, String> {
-        if self.origin != Origin::TypedWithExactIds {
-            return self.word(name);
-        }
-        let id = self.text(name)?;
-        if id.as_ref().is_some_and(|id| id.trim() != id) {
-            let effect = "they are part of it, because some IDs differ in nothing else";
-            self.warn(name, &format!("no spaces around an ID; {effect}"));
-        }
-        Ok(id)
     }
 
     pub(crate) fn words(&self, name: &str) -> Result<Vec<String>, String> {

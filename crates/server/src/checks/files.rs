@@ -25,8 +25,8 @@ pub struct Defined {
     check_files: BTreeMap<String, PathBuf>,
 }
 
-/// The last usable content of each file. It stays in use while the file has a fault that is only a
-/// warning, so that a typo and a reload remove no service.
+/// The last usable content of each file. It stays in use while a block of the file seems misspelt,
+/// so that a typo and a reload remove no service.
 pub(super) type Readable = BTreeMap<PathBuf, Content>;
 
 /// Something that a file says and that the agent does not use as it is written.
@@ -65,35 +65,20 @@ pub fn examine(files: Vec<PathBuf>, named: &[PathBuf], scripts: bool) -> (Define
 }
 
 fn read_all(files: Vec<PathBuf>, named: &[PathBuf], scripts: bool, before: &Readable) -> Defined {
-    let read_as = |origin| {
-        let file = |path: &PathBuf| {
-            let strict = named.contains(path) || is_strict(path);
-            File { path: path.clone(), strict, scripts, origin }
-        };
-        define(files.iter().map(file).collect(), before)
-    };
-    let trimmed = read_as(Origin::Typed);
-    if trimmed.errors.is_empty() {
-        return trimmed;
-    }
-    // Release 0.2 accepted IDs that differ only in the spaces around them.
-    let exact = read_as(Origin::TypedWithExactIds);
-    if exact.errors.len() < trimmed.errors.len() { exact } else { trimmed }
-}
-
-fn define(files: Vec<File>, before: &Readable) -> Defined {
     let (mut defined, mut loaded, mut outer_checks) = (Defined::default(), Vec::new(), Vec::new());
-    for mut file in files {
-        if !file.strict && is_misnamed(&file.path) {
-            let expected = "expected a name that ends in .json, .toml or .hcl".to_owned();
-            defined.judge(&file, Err(expected), "this file is ignored");
+    for path in files {
+        let mut file = File { path, scripts, is_outdated: false };
+        if is_misnamed(&file.path) && !named.contains(&file.path) {
+            let text = "expected a name that ends in .json, .toml or .hcl; this file is ignored";
+            defined.warnings.push(file.warning(text.to_owned()));
             continue;
         }
-        let Some(found) = defined.load(&file, before) else { continue };
-        file.strict &= !found.is_outdated;
-        loaded.push((file, found));
+        match defined.load(&mut file, before) {
+            Ok(found) => loaded.push((file, found)),
+            Err(fault) => defined.errors.push(file.warning(fault).to_string()),
+        }
     }
-    loaded.sort_by_key(|(file, _)| !file.strict);
+    loaded.sort_by_key(|(file, _)| file.is_outdated);
     for (file, found) in loaded {
         defined.warnings.extend(found.warnings);
         for definition in found.services {
@@ -134,17 +119,11 @@ fn is_misnamed(file: &Path) -> bool {
     }
 }
 
-/// Whether a fault of this file of a directory is an error. Release 0.2 skipped all other files, so
-/// they must not keep an agent from starting, and they lose against these.
-fn is_strict(file: &Path) -> bool {
-    file.extension().is_some_and(|extension| extension == "json" || extension == "toml")
-}
-
 struct File {
     path: PathBuf,
-    strict: bool,
     scripts: bool,
-    origin: Origin,
+    /// Whether its earlier content is in use. That loses against all that is current.
+    is_outdated: bool,
 }
 
 /// What one file defines.
@@ -156,8 +135,6 @@ struct Found {
     warnings: Vec<Warning>,
     /// The blocks at the top of the file that are neither services nor checks.
     other_blocks: Vec<String>,
-    /// Whether this is the earlier content of the file. It loses against all that is current.
-    is_outdated: bool,
 }
 
 impl Found {
@@ -192,41 +169,31 @@ impl Defined {
         (self.services.len(), self.check_files.len())
     }
 
-    fn load(&mut self, file: &File, before: &Readable) -> Option<Found> {
-        let parse = |content: Content| Ok((file.parse(&content)?, content));
-        let earlier = || {
-            let (found, content) = parse(before.get(&file.path)?.clone()).ok()?;
-            Some((Found { is_outdated: true, ..found }, content))
-        };
-        let (found, content) = match formats::read(&file.path).and_then(parse) {
-            Ok((found, content)) => {
-                let earlier = if found.other_blocks.is_empty() { None } else { earlier() };
-                match earlier.and_then(|old| Some((found.misspelt_block(&old.0)?.clone(), old))) {
-                    Some((block, old)) => {
-                        let text = format!("{block} is neither a service nor a check; {KEPT}");
-                        self.warnings.push(file.warning(text));
-                        old
-                    }
-                    None => (found, content),
-                }
-            }
-            Err(error) => {
-                let earlier = earlier();
-                let effect = if earlier.is_some() { KEPT } else { "this file is ignored" };
-                self.judge(file, Err(error), effect);
-                earlier?
-            }
-        };
+    fn load(&mut self, file: &mut File, before: &Readable) -> Result<Found, String> {
+        let mut content = formats::read(&file.path)?;
+        let mut found = file.parse(&content)?;
+
+        if let Some(kept) = before.get(&file.path).filter(|_| !found.other_blocks.is_empty())
+            && let Ok(earlier) = file.parse(kept)
+            && let Some(block) = found.misspelt_block(&earlier)
+        {
+            let text = format!("{block} is neither a service nor a check; {KEPT}");
+            self.warnings.push(file.warning(text));
+            (content, found, file.is_outdated) = (kept.clone(), earlier, true);
+        }
+
         self.readable.insert(file.path.clone(), content);
-        Some(found)
+        Ok(found)
     }
 
-    /// Makes a fault of a file an error, or a warning that names its effect.
+    /// A fault is an error. In content that the user has already replaced, it is only a warning.
     fn judge(&mut self, file: &File, result: Result<(), String>, effect: &str) {
         match result {
             Ok(()) => {}
-            Err(fault) if file.strict => self.errors.push(file.warning(fault).to_string()),
-            Err(fault) => self.warnings.push(file.warning(format!("{fault}; {effect}"))),
+            Err(fault) if file.is_outdated => {
+                self.warnings.push(file.warning(format!("{fault}; {effect}")));
+            }
+            Err(fault) => self.errors.push(file.warning(fault).to_string()),
         }
     }
 
@@ -256,13 +223,8 @@ impl Defined {
         check: CheckDefinition,
     ) -> Result<(), String> {
         let id = check.id.clone();
-        if let Some(first) = self.check_files.get(&id).cloned() {
-            if !file.strict || first == file.path || is_strict(&first) {
-                return Err(twice("check", &id, &first));
-            }
-            self.services.values_mut().for_each(|it| it.checks.retain(|lost| lost.id != id));
-            let text = format!("{}; this check is ignored", twice("check", &id, &file.path));
-            self.warnings.push(Warning { file: first, text, about_settings: false });
+        if let Some(first) = self.check_files.get(&id) {
+            return Err(twice("check", &id, first));
         }
         match service {
             None => self.checks.push(check),
@@ -284,8 +246,8 @@ impl File {
         if content.only_comments {
             return Ok(Found::default());
         }
-        let source = Source::File { scripts: self.scripts, strict: self.strict };
-        let fields = Fields::typed(content.document.clone(), self.origin)?;
+        let source = Source::File { scripts: self.scripts };
+        let fields = Fields::typed(content.document.clone(), Origin::Typed)?;
         for path in &content.repeated {
             fields.note(format!("{path} occurs more than once: only the last one counts"));
         }
@@ -349,8 +311,8 @@ fn outer_check(
     };
     let name = name.ok_or_else(|| fields.refuse("Name", "the name of the check"))?;
     let has_id = fields.is_set("ID") || fields.is_set("CheckID");
-    let id = if has_id { None } else { fields.id("Name")? };
-    let (service, id) = (fields.id("ServiceID")?, id.as_ref().unwrap_or(&name));
+    let id = if has_id { None } else { fields.word("Name")? };
+    let (service, id) = (fields.word("ServiceID")?, id.as_ref().unwrap_or(&name));
     Ok((service, CheckDefinition::read(fields, source, id, &name)?))
 }
 

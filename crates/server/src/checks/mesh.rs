@@ -13,8 +13,8 @@ const OPAQUE: [&str; 3] = ["Config", "Meta", "Arguments"];
 /// lower limit would drop what earlier releases have saved.
 const DEPTH_MAX: usize = 124;
 
-/// Sets the fields, unless the service and its checks would then be too large. Release 0.2 ignored
-/// them, so no value is an error.
+/// Sets the fields, unless the service and its checks would then be too large. No value is an
+/// error, because lookups work without them.
 pub(super) fn read(fields: &Fields, service: &mut Service, fits: impl Fn(&Service) -> bool) {
     let lenient = |error: String| fields.note(format!("{error}; it is ignored"));
     let mut with_mesh = service.clone();

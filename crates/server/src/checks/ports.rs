@@ -34,7 +34,7 @@ pub fn service_port(fields: &Fields, source: Source) -> Result<u16, String> {
     }
 }
 
-/// An invalid list gives only a warning, because earlier releases have accepted any beside `Port`.
+/// An invalid list gives only a warning, because `Port` then applies, and saved services can have any.
 pub fn named_ports(fields: &Fields) -> Vec<NamedPort> {
     if !fields.is_set("Ports") {
         return Vec::new();

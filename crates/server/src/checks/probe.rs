@@ -14,7 +14,6 @@ const IMPOSSIBLE: [(&str, &str, &str); 4] = [
 ];
 const HEADER_NAMES_BYTES_MAX: usize = 256 * 1024;
 const POSSIBLE: &str = "one of TTL, HTTP, TCP, GRPC, Args and AliasService";
-const NO_SCRIPTS: &str = "this agent runs no scripts: expected the setting scripts = true";
 
 /// If a check has several types, the first one here counts, and the others are unused fields.
 pub(super) fn read(fields: &Fields, source: Source) -> Result<Probe, String> {
@@ -53,12 +52,8 @@ fn script(fields: &Fields, name: &str, source: Source) -> Result<Probe, String> 
         Source::Http | Source::Saved => {
             "no script: over HTTP anybody could run one; define it in a service file"
         }
-        Source::File { scripts: false, strict: true } => "no script, or the setting scripts = true",
-        Source::File { scripts: false, strict: false } => {
-            fields.warn(name, "the setting scripts = true; without it, the check is critical");
-            return Ok(Probe::Impossible { kind: "script", why: NO_SCRIPTS });
-        }
-        Source::File { scripts: true, .. } => match fields.texts(name)? {
+        Source::File { scripts: false } => "no script, or the setting scripts = true",
+        Source::File { scripts: true } => match fields.texts(name)? {
             args if !args.is_empty() => return Ok(Probe::Script(args)),
             _ => "a program and its arguments",
         },
@@ -74,7 +69,7 @@ fn http(fields: &Fields, url: String, source: Source) -> Result<HttpProbe, Strin
 
     let names_bytes_max = match source {
         Source::Http => HEADER_NAMES_BYTES_MAX,
-        // Release 0.4 has no limit, and an agent must still start with its files.
+        // The limit guards against clients, and saved services must open whatever they hold.
         Source::Saved | Source::File { .. } => usize::MAX,
     };
     let headers = fields.object("Header")?;

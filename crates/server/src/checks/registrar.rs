@@ -42,7 +42,7 @@ impl Registrar {
         runners: Option<Handle>,
     ) -> io::Result<Arc<Registrar>> {
         let runners = runners.map_or_else(start_thread, Ok)?;
-        let saver = data_dir.map(|dir| Saver::start(dir, &saved, node.clone(), &runners));
+        let saver = data_dir.map(|dir| Saver::start(dir, &saved, &runners));
         runners.spawn(namesakes::log(node.clone()));
         let clock = Arc::new(Clock::new());
         runners.spawn({

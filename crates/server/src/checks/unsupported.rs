@@ -1,5 +1,5 @@
 //! Fields of Consul's registrations without which the result would be wrong. They are refused over
-//! HTTP. In a file they give a warning, because earlier releases have started with such files.
+//! HTTP. In a file they give a warning, so that the other services of a host still start.
 
 use super::definition::Source;
 use super::document::Fields;

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde_json::Value;
-use tidings::MemberChange;
+use tidings::members::MemberChange;
 use tidings::queries::{PING, check_name};
 use tidings_proto::base::sorting::ColdSort;
 use tidings_proto::limits::EVENT_NAME_BYTES_MAX;

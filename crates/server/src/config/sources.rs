@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use tidings_proto::base::sorting::ColdSort;
-use tidings_settings::deprecated::{RENAMED, current_name};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
@@ -87,12 +86,8 @@ pub(super) fn from_flags(flags: &Agent) -> Vec<SourcedValue> {
 pub(super) fn from_environment() -> Result<Vec<SourcedValue>, Failure> {
     let mut given = Vec::new();
     let variable = |key: &str| format!("TIDINGS_{}", key.replace('.', "_").to_uppercase());
-    let mut variables: Vec<(String, String)> =
+    let variables: Vec<(String, String)> =
         settings().iter().map(|setting| (variable(setting.key), setting.key.to_owned())).collect();
-    // Former names come first, so that the current one wins if both are set.
-    let former =
-        RENAMED.map(|(old, new)| (variable(&format!("gossip.{old}")), format!("gossip.{new}")));
-    variables.splice(..0, former);
     let names: Vec<String> = variables.iter().map(|(name, _)| name.clone()).collect();
     let found = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
     if let Some(refused) = found.filter_map(|name| misspelt(&name, &names)).min() {
@@ -260,7 +255,6 @@ impl File<'_> {
         // Users choose the names of tags and keyspaces, so their case counts.
         let key = match prefix {
             "tags." | "keyspace." => format!("{prefix}{spelt}"),
-            "gossip." => format!("{prefix}{}", current_name(&text::word(spelt))),
             _ => format!("{prefix}{}", text::word(spelt)),
         };
         if key == "redis_split_transactions" {
@@ -290,12 +284,7 @@ impl File<'_> {
             known(&key, &origin)?;
         }
         if let Some(first) = self.spellings.insert(key.clone(), spelt.to_owned()) {
-            let renamed =
-                RENAMED.iter().find(|(former, _)| [first.as_str(), spelt].contains(former));
-            let both = match renamed {
-                Some((former, current)) => format!("{former} is the former name of {current}"),
-                None => format!("{first} and {spelt} are the same setting"),
-            };
+            let both = format!("{first} and {spelt} are the same setting");
             return Err(Failure::Misuse(format!("{origin}: {both}: expected only one")));
         }
         if key == join::KEY {

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidings::members::MemberChange;
 use tidings::queries::{Inbox, Request};
 use tidings::watch::{UserEvent, Watch, What};
-use tidings::{Event, MemberChange, Members, Node, NodeId};
+use tidings::{Event, Members, Node, NodeId};
 use tidings_proto::Time;
 use tidings_proto::base::sorting::ColdSort;
 use tokio::sync::{mpsc, oneshot};

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use tidings::Member;
+use tidings::members::MemberChange;
 use tidings::queries::Request;
 use tidings::watch::UserEvent;
-use tidings::{Member, MemberChange};
 use tokio::time::Instant;
 
 pub(super) enum Job {

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tidings::{Member, MemberChange, NodeId, Status};
+use tidings::members::MemberChange;
+use tidings::{Member, NodeId, Status};
 use tidings_proto::base::sorting::ColdSort;
 
 /// Changes in the order in which handlers get them.

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use tidings::Member;
+use tidings::members::MemberChange;
 use tidings::queries::Request;
 use tidings::watch::UserEvent;
-use tidings::{Member, MemberChange};
 use tokio::time::Instant;
 
 use super::job::{Batch, Job};

@@ -96,7 +96,7 @@ mod tests {
             let filter = EventFilter { node: text(0), service: text(1), tag: text(2) };
             let fired = event((text(1), text(0).into_bytes()));
             let mut sent = event(filter.wrap(&fired.name, &fired.payload));
-            assert_ne!(sent.name, fired.name, "older nodes must not take it for that event");
+            assert_ne!(sent.name, fired.name, "programs must not take it for that event");
             assert_eq!(EventFilter::unwrap(&sent), Some((filter, fired)));
             let at = seed % sent.payload.len();
             sent.payload[at] ^= seed as u8;

@@ -55,7 +55,7 @@ pub struct Wanted {
 pub(super) struct Failover {
     pub(super) nearest_n: u16,
     pub(super) datacenters: Vec<String>,
-    /// The client has named them in `Targets`. Earlier releases ignore this, and fail over alike.
+    /// The client has named them in `Targets`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) as_targets: bool,
 }

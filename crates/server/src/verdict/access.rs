@@ -1,6 +1,6 @@
 //! The problems of TLS, policies, enrolment and the audit log.
 
-use tidings::signatures::growth::{Fullness, WIPED};
+use tidings::signatures::growth::{REMEDY, WIPED, share_if_high};
 use tidings_proto::base::shell::word;
 
 use super::facts::Access;
@@ -15,7 +15,7 @@ const ACL_PERCENT_WARNED: usize = 80;
 pub(super) fn problems(access: &Access) -> impl Iterator<Item = Option<Problem>> {
     let acl = gaps::problems(&access.gaps).into_iter().chain(acl(access));
     let acl = acl.chain(access.lost_lines.iter().map(|line| Some(lost_line(line))));
-    let others = [revocations(access.revocations), audit(access)];
+    let others = [revocations(access.revocation_bytes), audit(access)];
     tls(access).into_iter().chain(acl).chain(enrolment(access)).chain(others)
 }
 
@@ -111,9 +111,9 @@ fn enrolment(access: &Access) -> [Option<Problem>; 3] {
     [renewal, issuer, access.has_exposed_tokens.then(|| exposed.problem(exposed.title))]
 }
 
-fn revocations(fullness: Fullness) -> Option<Problem> {
-    let what = format!("in an authorities file, the revocations take {}", fullness.if_high()?);
-    let next = format!("{}. {WIPED}", fullness.limit.remedy());
+fn revocations(bytes: u64) -> Option<Problem> {
+    let what = format!("in an authorities file, the revocations take {}", share_if_high(bytes)?);
+    let next = format!("{REMEDY}. {WIPED}");
     Some(rows::MANY_REVOCATIONS.problem(&what).advising(&next))
 }
 

@@ -1,7 +1,7 @@
 //! Finds the settings that should be the same on all members, and are not.
 //!
 //! An agent announces a setting if its value is not the default, or if another member announces another
-//! value. So a cluster with the defaults sends nothing, and programs and earlier releases, which
+//! value. So a cluster with the defaults sends nothing, and programs, which
 //! announce nothing, raise no false alarm.
 
 use std::collections::{BTreeMap, BTreeSet};

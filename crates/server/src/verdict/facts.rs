@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tidings::Members;
-use tidings::signatures::growth::Fullness;
 use tidings::watch::Alarm;
 use tidings_proto::state::memory::ProcessMemory;
 use tidings_proto::state::room::Occupancy;
@@ -164,8 +163,8 @@ pub struct Access {
     pub acl_revived: Vec<String>,
     /// How much of the nearer limit the records take, deletes included.
     pub acl_percent_used: usize,
-    /// That of a file with all revocations that it knows.
-    pub revocations: Fullness,
+    /// The size of a file with all revocations that it knows.
+    pub revocation_bytes: u64,
     pub renewal_fault: Option<String>,
     pub issuer_obstacle: Option<String>,
     pub has_exposed_tokens: bool,

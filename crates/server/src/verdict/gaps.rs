@@ -24,7 +24,7 @@ pub struct Gaps {
 }
 
 impl Gaps {
-    /// Programs and earlier releases announce nothing. That counts against them only if they keep
+    /// Programs announce nothing. That counts against them only if they keep
     /// data in a cluster with rechecks, because they then do serve everybody.
     pub fn among<'a, I: Iterator<Item = Announced<'a>>>(members: impl Fn() -> I) -> Gaps {
         let applied = |tag| match Stance::read(tag)? {

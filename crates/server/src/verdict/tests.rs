@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use tidings::signatures::growth::{Fullness, SizeLimit};
 use tidings::watch::Alarm;
 
 use super::facts::{Absent, Access, Cut, Log, Need, Outnumbered, Overdue, Ring, Tombstones};
@@ -139,7 +138,7 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
         gaps: gaps_of(&["a unset", "b allow off", "voter-1 deny require", "voter-2"]),
         acl_revived: vec!["token/1".into()],
         acl_percent_used: 80,
-        revocations: Fullness { bytes: 4 << 20, limit: SizeLimit::Former },
+        revocation_bytes: 32 << 20,
         lacks_acl: true,
         acl_unreadable: 1,
         acl_duplicates: 1,

@@ -141,16 +141,6 @@ impl Attempts {
         self.key(place).is_some_and(|it| it.is_reduced)
     }
 
-    /// The keys with values that merge to which more than this many processes have written.
-    pub(crate) fn crowded(&self, writers: usize) -> impl Iterator<Item = Place<'_>> {
-        self.keys.iter().flat_map(move |(keyspace, keys)| {
-            let is_crowded =
-                move |it: &KeyHistory| it.highest > (0, false) && it.last.len() > writers;
-            let crowded = keys.iter().filter(move |(_, history)| is_crowded(history));
-            crowded.map(|(key, _)| (keyspace.as_str(), key.as_slice()))
-        })
-    }
-
     /// Completes an attempt by what it replaces: the entry that the node shows, or an unanswered
     /// write of the same process. A delete that `clears` has the kind of that value.
     fn follow(&self, mut attempt: Attempt, clears: bool, view: &View) -> Attempt {

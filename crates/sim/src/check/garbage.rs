@@ -1,12 +1,8 @@
 //! Rule 15: an hour after the last delete, no node holds a tombstone, even if some nodes are away.
 //! Tombstones with a timestamp ahead of the clock are an exception. They must stay until the clock
 //! has passed it; otherwise a later write would lose against a copy that some node still has.
-//! While a member runs a release before 0.3, so are those of values with dozens of writers.
 
 use std::time::Duration;
-
-use tidings_proto::membership::facts::EXTENDED_SINCE;
-use tidings_proto::state::garbage::CUT_MAX;
 
 use crate::world::World;
 
@@ -41,17 +37,8 @@ pub fn deletes_are_collected(
 /// The number of tombstones at a host that no exception covers.
 fn due(world: &World, host: usize) -> usize {
     let view = world.view(host);
-    let due = view.tombstones() - view.tombstones_ahead();
-    if due == 0 || !world.up().any(|host| world.view(host).me().protocol < EXTENDED_SINCE) {
-        return due;
-    }
-    let crowded = world.checker.attempts.crowded(WRITERS_WITHOUT_FOLD);
-    let entries = crowded.filter_map(|(keyspace, key)| view.entry(keyspace, key));
-    due.saturating_sub(entries.filter(|entry| entry.value.is_none()).count())
+    view.tombstones() - view.tombstones_ahead()
 }
-
-/// The tombstone of a value with more writers may have to be folded before a pass can name it.
-const WRITERS_WITHOUT_FOLD: usize = CUT_MAX / 2;
 
 #[cfg(test)]
 mod tests {
@@ -59,28 +46,6 @@ mod tests {
     use crate::setup::joined;
     use crate::world::WorldConfig;
     use tidings_proto::Config;
-
-    /// Breaks the rule: a cluster with an older member does not collect.
-    #[test]
-    fn an_older_member_excuses_only_values_with_many_writers() {
-        let secs = Duration::from_secs;
-        for (writers, is_excused) in [(2, false), (WRITERS_WITHOUT_FOLD + 1, true)] {
-            let mut config = Config { gc_interval: secs(0), durable: true, ..Config::local() };
-            config.limits.protocol = crate::wire_version::OLDER_PROTOCOL;
-            let mut world = joined(1, WorldConfig::default(), 2, &config);
-            for _ in 0..writers {
-                world.crash(1);
-                world.restart(1);
-                world.run_for(secs(2));
-                world.add(1, "k", 1);
-                world.run_for(secs(1));
-            }
-            world.delete(1, "k");
-            world.run_for(secs(1));
-            let found = deletes_are_collected(&mut world, secs(5), secs(1), &mut |_| {});
-            assert_eq!(found.is_ok(), is_excused, "{found:?}");
-        }
-    }
 
     /// Breaks the rule: garbage collection is turned off.
     #[test]

@@ -1,7 +1,7 @@
-//! Rule 21: no key gets stuck. A node that accepts writes refuses no delete, no value runs out of
-//! writers, and a key that reads as absent accepts a value of any kind.
+//! Rule 21: no key gets stuck. A node that accepts writes refuses no delete, and a key
+//! that reads as absent accepts a value of any kind.
 
-use tidings_proto::base::operation::{Operation, OperationError};
+use tidings_proto::base::operation::Operation;
 use tidings_proto::io::{Command, CommandError, CommandId};
 
 use crate::world::World;
@@ -22,15 +22,6 @@ impl World {
         };
         let is_absent = |key: &&Vec<u8>| self.view(*host).last_write(keyspace, key).is_none();
         let wrong = match error {
-            // Older releases would misread a deleted key with a new kind, or a value with more writers.
-            CommandError::Kind { .. }
-                if self.view(*host).has_older_member() && keys.iter().any(is_absent) =>
-            {
-                false
-            }
-            CommandError::Operation(OperationError::Writers) => {
-                !self.view(*host).has_older_member()
-            }
             CommandError::Kind { .. } => deletes || keys.iter().all(is_absent),
             CommandError::Full { .. } | CommandError::ValueLength { .. } => deletes,
             _ => false,

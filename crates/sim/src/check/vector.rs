@@ -56,7 +56,9 @@ pub(super) fn missing_on_disk(disk: &Store, seen: &Observed) -> Option<String> {
         let (dot, _) = updates.iter().find(|&&(dot, kind)| {
             let included = value.is_some_and(|value| {
                 let last = value.context().upto(dot.origin.short());
-                let is_folded = last == 0 && entry.is_some_and(|entry| entry.is_extended());
+                let is_folded = last == 0
+                    && (value.last_fold().is_some()
+                        || entry.is_some_and(|it| it.fields.generation() > 0));
                 value.kind() > kind || last >= dot.seq || is_folded
             });
             disk.vector().covers(dot) && !included

@@ -7,15 +7,12 @@ use std::time::Duration;
 use tidings_proto::Config;
 use tidings_proto::base::clocks::Dot;
 use tidings_proto::io::{Command, CommandError, Reply, Status};
-use tidings_proto::limits::PROTOCOL;
 
 use super::excuses::ScenarioExcuse;
-use super::options::OLDER_NODE;
 use super::options::PermanentFault;
 use super::processes::DuplicateProcess;
 use super::run::Run;
 use crate::check::{ConvergenceTime, becomes_idle, converges, deletes_are_collected};
-use crate::wire_version::{OLDER_PROTOCOL, WireVersion};
 use crate::world::World;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -40,11 +37,6 @@ impl Run<'_> {
         let deleted = self.delete_all()?;
         self.collect()?;
         self.stays_deleted(&deleted)?;
-        if self.options.older {
-            self.upgrade_older_node();
-            self.collect()?;
-            self.stays_deleted(&deleted)?;
-        }
         self.check()?;
         Ok(healed)
     }
@@ -72,29 +64,6 @@ impl Run<'_> {
         }
         self.world.ledger_holds()?;
         self.world.revoked_keys_are_gone()
-    }
-
-    /// Values with many writers are only folded, and their tombstones only collected, once the last
-    /// older member is upgraded.
-    fn upgrade_older_node(&mut self) {
-        let mut config = self.config(OLDER_NODE);
-        config.limits.protocol = PROTOCOL;
-        let stays = |host| {
-            self.options.wire_version(host).filter(|&version| version == WireVersion::Previous)
-        };
-        self.world.set_wire_versions((0..self.options.nodes).map(stays).collect());
-        let copies = (0..self.world.len()).filter(|&host| self.world.is_up(host));
-        let older = copies.filter(|&host| self.world.view(host).me().protocol == OLDER_PROTOCOL);
-        for host in Vec::from_iter(older) {
-            let others = Vec::from_iter(self.world.members().filter(|&other| other != host));
-            self.world.crash(host);
-            self.world.reconfigure(
-                host,
-                Config { durable: self.world.is_durable(host), ..config.clone() },
-            );
-            self.world.set_join(host, &others);
-            self.world.restart(host);
-        }
     }
 
     /// Rule 21: however many processes have written, there is soon room for the next one.

@@ -74,7 +74,6 @@ pub(super) fn draw(seed: u64) -> Options {
         },
         mixed: rng.chance(0.1),
         older: false,
-        previous: Vec::new(),
         calm_start: rng.chance(0.8),
         keys: 1 + rng.below(12),
         safety_ms: 0,

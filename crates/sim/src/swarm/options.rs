@@ -13,16 +13,13 @@ use super::action::Action;
 use super::{Workload, network, restarts, settings};
 use crate::network::{Conditions, Latency};
 use crate::region::Regions;
-use crate::wire_version::{OLDER_PROTOCOL, PREVIOUS_PROTOCOL, WireVersion};
+use crate::wire_version::WireVersion;
 use crate::world::WorldConfig;
-
-pub(super) const OLDER_NODE: usize = 1;
 
 /// The options of a run, without its actions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Options {
-    #[serde(alias = "generation")]
     pub workload: Workload,
     pub seed: u64,
     pub nodes: usize,
@@ -40,12 +37,9 @@ pub struct Options {
     /// Nodes with odd numbers use a newer protocol version, whose additional frames and fields the
     /// others skip.
     pub mixed: bool,
-    /// The second node runs a release without the broadcast tree.
-    #[serde(default)]
+    /// Saved scenarios have this field, which has to be false.
+    #[serde(default, skip_serializing)]
     pub older: bool,
-    /// These nodes run release 0.5.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub previous: Vec<usize>,
     /// Whether all nodes join before the first fault.
     pub calm_start: bool,
     pub keys: u64,
@@ -177,28 +171,15 @@ impl Options {
             Workload::Restarts => restarts::draw(seed),
             Workload::Overload => restarts::draw_throttled(seed),
         };
-        // A tenth of the seeds gossip, a tenth have a much older node, and a fifth are in an upgrade.
+        // A tenth of the seeds gossip.
         if seed % 10 == 3 {
             options.settings.insert("broadcast".to_owned(), "gossip".to_owned());
-        }
-        options.older = seed % 10 == 7;
-        let mut rng = Rng::fork(&Rng::from_u64(seed).bytes32(), "previous release");
-        if rng.chance(0.2) {
-            options.previous = Vec::from_iter(0..options.nodes);
-            rng.shuffle(&mut options.previous);
-            options.previous.truncate(1 + rng.index(options.nodes - 1));
         }
         options
     }
 
     pub(super) fn wire_version(&self, host: usize) -> Option<WireVersion> {
-        if self.older && host == OLDER_NODE {
-            Some(WireVersion::Older)
-        } else if self.previous.contains(&host) {
-            Some(WireVersion::Previous)
-        } else {
-            (self.mixed && host % 2 == 1).then_some(WireVersion::Newer)
-        }
+        (self.mixed && host % 2 == 1).then_some(WireVersion::Newer)
     }
 
     /// The settings of a node. An error names the invalid setting.
@@ -216,11 +197,6 @@ impl Options {
         };
         if let Some(LoweredLimits { keyspaces, entries, writers }) = self.limits {
             config.limits = Limits { keyspaces, entries, writers, ..config.limits };
-        }
-        match self.wire_version(host) {
-            Some(WireVersion::Older) => config.limits.protocol = OLDER_PROTOCOL,
-            Some(WireVersion::Previous) => config.limits.protocol = PREVIOUS_PROTOCOL,
-            _ => {}
         }
         config.check().map_err(|e| e.to_string())?;
         Ok(config)
@@ -322,6 +298,9 @@ impl Scenario {
             if !(0.0..=1.0).contains(&share) {
                 return Err(format!("{what} = {share}: expected 0 to 1"));
             }
+        }
+        if options.older {
+            return Err("older = true: expected false".to_owned());
         }
         if options.keys == 0 {
             return Err("keys = 0: expected at least 1".to_owned());

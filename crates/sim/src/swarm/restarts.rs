@@ -90,7 +90,6 @@ pub(super) fn draw(seed: u64) -> Options {
         },
         mixed: false,
         older: false,
-        previous: Vec::new(),
         calm_start: true,
         keys: 1 + rng.below(12),
         safety_ms: if large { 10_000 } else { 20_000 + rng.below(60_000) },

@@ -132,7 +132,7 @@ impl Search<'_> {
             candidate.options.settings.remove(&name);
             self.fails(candidate);
         }
-        let changes: [fn(&mut Scenario); 17] = [
+        let changes: [fn(&mut Scenario); 15] = [
             |s| s.options.strangers = 0,
             |s| s.options.liar = None,
             |s| s.options.limits = None,
@@ -143,8 +143,6 @@ impl Search<'_> {
             |s| s.options.network.reordering = 0.0,
             |s| s.options.network.places = 1,
             |s| s.options.mixed = false,
-            |s| s.options.older = false,
-            |s| s.options.previous.clear(),
             |s| s.options.network.latency = Delay::Constant(1000),
             |s| s.options.network.stream_bytes_per_second = 100_000_000,
             |s| s.options.network.narrow_link = None,

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use tidings_proto::Time;
-use tidings_proto::membership::facts::SIGNED_CHANGES_SINCE;
 
 use super::climate::SERVICE_TIME;
 use super::fleet::Dead;
@@ -69,13 +68,8 @@ impl Week {
             ))
         });
 
-        // Nodes drop services only once all members do so, and a failed one may still return.
-        let may_return = |dead: &Dead| dead.protocol < SIGNED_CHANGES_SINCE && !is_overdue(dead);
-        let is_mixed =
-            self.has_member_before(SIGNED_CHANGES_SINCE) || self.fleet.dead.iter().any(may_return);
-
         self.note(WeekRule::CatalogIsComplete, lacking);
-        self.note(WeekRule::DeadLeaveCatalog, kept.filter(|_| !is_mixed));
+        self.note(WeekRule::DeadLeaveCatalog, kept);
     }
 
     /// What a fault or the end of a process has held up is left to [`Week::check_catalog`].

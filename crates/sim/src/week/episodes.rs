@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use tidings_proto::Time;
 use tidings_proto::config::SplitPolicy;
-use tidings_proto::limits::PROTOCOL;
-use tidings_proto::membership::facts::{SIGNED_CHANGES_SINCE, TREE_SINCE};
 
 use super::fleet::{APART, End, MAIN, Side};
 use super::rules::{Excuse, WeekRule};
@@ -83,15 +81,10 @@ impl Week {
         self.check_calm();
     }
 
-    /// The founders run each older protocol since the tree in one week of five.
     fn found(&mut self) {
-        const { assert!(PROTOCOL - TREE_SINCE < 5, "no week would have the present protocol") };
-        let fifth = (self.rng.unit() * 5.0) as u8;
-        let protocol = PROTOCOL.min(TREE_SINCE + fifth);
-
-        let first = self.fleet.start(&[], protocol);
+        let first = self.fleet.start(&[]);
         for _ in 1..self.founders {
-            self.fleet.start(&[first], protocol);
+            self.fleet.start(&[first]);
         }
         self.watch(secs(10));
     }
@@ -100,11 +93,6 @@ impl Week {
         self.episode = format!("{episode:?} with {} members", self.fleet.running().len());
         self.fleet.world.annotate(&self.episode);
         self.report.episodes += 1;
-
-        let was_mixed = self.has_older_member();
-        if was_mixed {
-            self.excuse(Excuse::OlderMembers);
-        }
 
         match episode {
             Upheaval::Jobs => self.run_jobs(),
@@ -129,9 +117,6 @@ impl Week {
         self.await_reunion();
         self.fleet.connected_since = self.fleet.connected_since.min(self.fleet.world.now());
         self.watch(secs(30));
-        if was_mixed && !self.has_older_member() {
-            self.forget_losses_before_the_roll();
-        }
         self.check_calm();
     }
 
@@ -288,11 +273,6 @@ impl Week {
         let hosts = self.some_of(MAIN, 2);
         self.fleet.world.net.set_mtu(hosts[0], 1300);
 
-        // Beside older members, signed services travel only on streams, which this fault blocks.
-        if self.has_member_before(SIGNED_CHANGES_SINCE) {
-            self.fleet.connected_since = Time::NEVER;
-        }
-
         let key = format!("long{}", self.fleet.world.now().as_millis());
         self.fleet.world.set(hosts[1], key, [b'v'; 4000]);
         self.watch(secs(40));
@@ -356,7 +336,7 @@ impl Week {
     fn restart_one(&mut self) {
         let running = self.fleet.running();
         let host = running[self.rng.index(running.len())];
-        let forgotten_by = self.forgotten_by();
+        let forgotten_by = self.fleet.world.now();
         self.fleet.leave(&[host]);
         self.fleet.crash(host);
         self.fleet.restart(&[host], &running[..3], forgotten_by);
@@ -366,7 +346,7 @@ impl Week {
         let hosts = self.some_of(MAIN, 4);
         let seeds = self.some_of(MAIN, 3);
         for &host in hosts.iter().cycle().take(3 * hosts.len()) {
-            let forgotten_by = self.forgotten_by();
+            let forgotten_by = self.fleet.world.now();
             self.fleet.world.stop_on_purpose(host);
             self.watch(secs(1));
 
@@ -384,7 +364,7 @@ impl Week {
         let count = all - self.rng.index(all / 2);
         let hosts = self.some_of(MAIN, count);
 
-        let forgotten_by = self.forgotten_by();
+        let forgotten_by = self.fleet.world.now();
         let at_once = [1, 2, count][self.rng.index(3)];
         let leaves = self.rng.chance(0.75);
         for group in hosts.chunks(at_once) {
@@ -399,21 +379,6 @@ impl Week {
         self.fleet.cut(&apart);
         self.fleet.restart(&hosts, &seeds, forgotten_by);
         self.watch(secs(60));
-    }
-
-    /// Beside older members there may be no majority, and then the disks keep all the dead.
-    fn forgotten_by(&self) -> Time {
-        if self.has_older_member() { Time::ZERO } else { self.fleet.world.now() }
-    }
-
-    /// Older members cannot confirm a loss, so those who died beside them may be too many.
-    fn forget_losses_before_the_roll(&mut self) {
-        let operated = self.some_of(MAIN, 1)[0];
-        if !self.fleet.world.view(operated).majority().is_held {
-            self.excuse(Excuse::MostHaveDiedBeforeTheUpgrade);
-            self.fleet.force_leave_failed(operated);
-            self.watch(secs(30));
-        }
     }
 
     /// Without a split policy, the members that count may lag behind by one in 32.
@@ -439,7 +404,7 @@ impl Week {
         seeds.retain(|&host| self.fleet.world.view(host).synced());
         self.rng.shuffle(&mut seeds);
         seeds.truncate(2);
-        self.fleet.start(&seeds, PROTOCOL)
+        self.fleet.start(&seeds)
     }
 
     /// At most half of the members, and often only a few.

@@ -35,7 +35,6 @@ pub(super) enum End {
 pub(super) struct Dead {
     pub name: String,
     pub id: NodeId,
-    pub protocol: u8,
     /// Since when all members can know of it.
     pub since: Time,
 }
@@ -85,14 +84,12 @@ impl Fleet {
     }
 
     /// Starts a member under a new name, on the side of its seeds.
-    pub(super) fn start(&mut self, seeds: &[usize], protocol: u8) -> usize {
+    pub(super) fn start(&mut self, seeds: &[usize]) -> usize {
         self.sides.push(seeds.first().map_or(MAIN, |&seed| self.side(seed)));
         self.world.net.split(self.sides.clone());
 
-        let mut config = self.config.clone();
-        config.limits.protocol = protocol;
         let name = format!("n{}", self.world.len());
-        let host = self.world.place(&name, config);
+        let host = self.world.place(&name, self.config.clone());
         self.climate.equip(&mut self.world, &mut self.catalog.services, host);
         self.world.set_join(host, seeds);
         self.world.start(host);
@@ -109,8 +106,7 @@ impl Fleet {
         for &host in hosts {
             let name = self.world.name(host).to_owned();
             let id = self.world.id(host);
-            let protocol = self.world.hosts[host].config.limits.protocol;
-            self.dead.push(Dead { name, id, protocol, since: self.world.now() });
+            self.dead.push(Dead { name, id, since: self.world.now() });
             self.crash(host);
             if end == End::Vanishes {
                 self.sides[host] = NOWHERE;

@@ -5,7 +5,6 @@ use std::time::Duration;
 use tidings_proto::NodeId;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{Ownership, Status};
-use tidings_proto::membership::facts::ROLL_SINCE;
 
 use super::fleet::Fleet;
 use super::{Climate, RETENTION, Week};
@@ -52,14 +51,9 @@ pub enum WeekRule {
 /// Why an episode was not held to a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Excuse {
-    /// Some member runs a protocol without the roll, so nothing is promised about majorities and
-    /// owners.
-    OlderMembers,
     /// The survivors cannot tell this from a cut, so they have no majority and own nothing until an
     /// operator acts. Discovery is checked before that.
     MostHaveDied,
-    /// The same for members that died one by one while some member ran such a protocol.
-    MostHaveDiedBeforeTheUpgrade,
 }
 
 impl Week {
@@ -93,12 +87,7 @@ impl Week {
 
     pub(super) fn await_discovery(&mut self) {
         let within = self.fleet.climate.allowing(Duration::from_secs(20));
-
-        // Without a roll, a newcomer cannot tell old losses from a cut.
-        let has_roll = !self.has_older_member();
-        let flaw = |fleet: &Fleet| {
-            cut_off_member(fleet).filter(|_| has_roll).or_else(|| missed_member(fleet))
-        };
+        let flaw = |fleet: &Fleet| cut_off_member(fleet).or_else(|| missed_member(fleet));
         self.await_end_of(WeekRule::DiscoveryNeedsNoVote, within, flaw);
     }
 
@@ -123,7 +112,7 @@ impl Week {
         let owning = |host: usize| self.fleet.world.view(host).owning();
         let unsure = majority.iter().find(|&&host| owning(host) != Ownership::Yes);
         let found = unsure.map(|&host| format!("n{host} says {}", owning(host).as_str()));
-        self.note(WeekRule::MajorityOwns, found.filter(|_| !self.has_older_member()));
+        self.note(WeekRule::MajorityOwns, found);
     }
 
     pub(super) fn check_lists(&mut self) {
@@ -158,7 +147,7 @@ impl Week {
         let outnumbered = world.members().find(|&host| !world.view(host).majority().is_held);
         let found = outnumbered.map(|host| format!("n{host}: {:?}", world.view(host).majority()));
         let found = found.or_else(|| cut_off_member(&self.fleet));
-        self.note(WeekRule::AlarmsEnd, found.filter(|_| !self.has_older_member()));
+        self.note(WeekRule::AlarmsEnd, found);
 
         self.check_all_alive();
         self.check_owners(&self.fleet.running());
@@ -168,15 +157,6 @@ impl Week {
         let world = &self.fleet.world;
         let general = world.check_quiet().and_then(|()| world.no_reachable_member_failed());
         self.note(WeekRule::General, general.err());
-    }
-
-    pub(super) fn has_older_member(&self) -> bool {
-        self.has_member_before(ROLL_SINCE)
-    }
-
-    pub(super) fn has_member_before(&self, protocol: u8) -> bool {
-        let world = &self.fleet.world;
-        world.members().any(|host| world.view(host).config().limits.protocol < protocol)
     }
 
     pub(super) fn excuse(&mut self, excuse: Excuse) {
@@ -189,10 +169,8 @@ impl Week {
         }
 
         self.fleet.owners.observe(&self.fleet.world);
-        if !self.has_older_member() {
-            let found = self.fleet.owners.conflict(&self.fleet.world);
-            self.note(WeekRule::OneOwner, found.or_else(|| second_owner(&self.fleet)));
-        }
+        let found = self.fleet.owners.conflict(&self.fleet.world);
+        self.note(WeekRule::OneOwner, found.or_else(|| second_owner(&self.fleet)));
     }
 
     fn await_end_of(

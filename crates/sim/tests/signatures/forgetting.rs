@@ -3,7 +3,6 @@
 use tidings_proto::Config;
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::Command;
-use tidings_proto::membership::facts::SIGNED_CHANGES_SINCE;
 use tidings_sim::World;
 
 use super::cluster::{
@@ -60,24 +59,6 @@ fn a_newcomer_does_not_fetch_the_services_of_a_member_that_has_left() {
     assert!(has(&world, 0, SERVICES, &key) && world.view(newcomer).synced());
     assert_eq!(world.node(newcomer).stats().documents_installed, 0);
     assert_eq!(world.view(newcomer).signed_fingerprint(), world.view(0).signed_fingerprint());
-}
-
-#[test]
-fn services_stay_until_the_last_older_member_is_upgraded() {
-    let (mut world, key) = with_a_service();
-    let mut config = forgetful();
-    config.limits.protocol = SIGNED_CHANGES_SINCE - 1;
-    let older = add_member(&mut world, &config);
-    world.run_for(5 * SECOND);
-
-    leave_and_be_forgotten(&mut world);
-    assert!(all_have(&world, SERVICES, &key));
-
-    world.crash(older);
-    world.reconfigure(older, forgetful());
-    world.restart(older);
-    world.run_for(10 * SECOND);
-    assert!(world.up().all(|host| !has(&world, host, SERVICES, &key)));
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub enum Error {
     Invalid(String),
     #[error(transparent)]
     Edit(#[from] EditError),
-    /// Only a delegated request fails with this, so no earlier release has to read it.
+    /// Only a delegated request fails with this.
     #[error("{0}")]
     Denied(String),
     #[error("the store waits for the upgrade of its ring: `tidings status` names the remedy")]
@@ -107,7 +107,7 @@ variants!(Error {
     6 Edit(error), 7 Denied(text), 8 OrderingOff, 9 WeakLevel, 10 Stopped,
 });
 
-/// It is appended to a variant that has no fields up to release 0.5, which skips it.
+/// An unknown number is read as `Unnamed`, so a later release can add causes.
 impl Wire for Overload {
     fn put(&self, out: &mut Vec<u8>) {
         (*self as u64).put(out);
@@ -121,8 +121,7 @@ impl Wire for Overload {
     }
 }
 
-/// A variant, as `variants!` writes it. `Full` is `Disk` with a flag, because earlier releases drop
-/// a packet with a number that they do not know.
+/// A variant, as `variants!` writes it. `Full` is `Disk` with a flag.
 impl Wire for Refusal {
     fn put(&self, out: &mut Vec<u8>) {
         let is_full = *self == Refusal::Full;

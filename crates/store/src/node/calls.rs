@@ -237,9 +237,6 @@ impl Node {
                             self.clocks.note(Arc::clone(&sender), wall_ms, sent, self.now);
                         }
                     }
-                    if let Ok(Answer::Voted(vote)) = &result {
-                        self.peers.note_vote(&sender, vote);
-                    }
                     if !matches!(result, Err(Refusal::Stranger)) {
                         self.inform(&sender, epoch);
                     }

@@ -1,6 +1,6 @@
 //! Holds back the answer to a read while an unfinished batch has one of its keys (rule B13).
 //!
-//! The owner waits instead of the reader, so this also protects the clients of older agents.
+//! The owner waits instead of the reader, because only it knows of the batch.
 
 use std::collections::BTreeMap;
 

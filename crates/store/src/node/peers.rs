@@ -8,7 +8,6 @@ use tidings_proto::Time;
 use tidings_proto::flow::transfer::STALL_MAX;
 use tidings_proto::wire::record::Wire;
 
-use crate::ballot::Vote;
 use crate::io::Output;
 use crate::limits::PACKET_BYTES_MAX;
 use crate::message::{self, Message};
@@ -35,8 +34,6 @@ pub(crate) struct Health {
     silent_until: Time,
     /// A slow transfer in either direction has made progress shortly before this time.
     pub(super) moves_until: Time,
-    /// According to its last vote.
-    pub(crate) reads_abridged: bool,
 }
 
 /// A packet takes no further message once it has this size.
@@ -91,8 +88,6 @@ impl Peers {
 
     pub(super) fn note_heard(&mut self, name: &str) {
         if let Some(health) = self.health.get_mut(name) {
-            // It may have returned with an earlier release.
-            health.reads_abridged &= health.silent_until == Time::ZERO;
             (health.is_slow, health.silent_until) = (false, Time::ZERO);
         }
     }
@@ -112,12 +107,6 @@ impl Peers {
     pub(super) fn note_answer_time(&mut self, name: &str, time: Duration) {
         if let Some(health) = self.health.get_mut(name) {
             health.answer_time = Some(time);
-        }
-    }
-
-    pub(super) fn note_vote(&mut self, name: &str, vote: &Vote) {
-        if let Some(health) = self.health.get_mut(name) {
-            health.reads_abridged = vote.reads_abridged.0 == Some(true);
         }
     }
 

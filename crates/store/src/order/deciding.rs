@@ -59,11 +59,7 @@ impl Leader<'_> {
         chosen: &Chosen,
         reading: &Reading,
     ) -> Option<Abridged> {
-        let node = self.task.node();
-        let mut owners = self.ring.owners(self.scope.partition);
-        let is_understood = owners
-            .all(|owner| owner.id == node.id || node.peers.health(&owner.name).reads_abridged);
-        if !is_understood || self.ring.layout.copies() == 1 {
+        if self.ring.layout.copies() == 1 {
             return None;
         }
 

@@ -40,7 +40,7 @@ impl Encoded {
         &self.0.bytes
     }
 
-    /// Whether owners refuse it. Up to release 0.5, they also drop the rest of its packet.
+    /// Whether owners refuse it.
     pub(crate) fn exceeds_limit(&self) -> bool {
         self.bytes().len() > RECORD_BYTES_MAX
     }
@@ -197,7 +197,7 @@ fn read_sorted(from: &mut Reader<'_>) -> Decoded<Plain> {
 
 const VERSION: u8 = 1;
 const VERSION_OF_HEADS: u8 = 2;
-/// It is added to either version, or release 0.4 would take a sorted set for a string.
+/// It is added to either version for a sorted set.
 const SORTED: u8 = 2;
 const LARGE_BYTES: usize = 2 << 10;
 

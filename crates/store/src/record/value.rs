@@ -46,7 +46,7 @@ pub enum EditError {
          that needs ordering, and after a restart all owners"
     )]
     TooLarge,
-    /// Only transactions fail with these four, so no earlier release has to read them.
+    /// Only transactions fail with these four.
     #[error("the value would be larger than its limit: 512 KiB, or 1.5 MiB for a string")]
     TooLong,
     #[error("the value is not a number")]

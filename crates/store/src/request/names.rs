@@ -84,23 +84,7 @@ impl Round for Outlining<'_> {
     }
 
     fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {
-        let (outlines, end, trust, wall_ms) = match answer {
-            Answer::Outlines { outlines, end, trust, wall_ms, .. } => {
-                (outlines, end, trust, wall_ms)
-            }
-            // Release 0.4 sends all records.
-            Answer::Page { records, end, trust, wall_ms, .. } => {
-                let mut test = self.filter.test(self.ring_id);
-                let wanted = records.into_iter().filter(|(name, _)| test(name));
-                (
-                    wanted.map(|(name, record)| Outline::of(name, &record)).collect(),
-                    end,
-                    trust,
-                    wall_ms,
-                )
-            }
-            _ => return None,
-        };
+        let Answer::Outlines { outlines, end, trust, wall_ms, .. } = answer else { return None };
 
         self.span.end = self.span.end.min(Some(end).filter(|&end| end > self.span.start)?);
         self.wall_ms = self.wall_ms.min(wall_ms);

@@ -89,11 +89,6 @@ pub(crate) enum Note {
     Pending(Partition),
     DamageFound,
     DamageUnderRepair,
-    /// Release 0.3 would drop heads as damaged. It takes this for a standing that it cannot read,
-    /// and so leaves the files alone.
-    HasHeads,
-    /// The same for release 0.4 and sorted sets.
-    HasSortedSets,
 }
 
 impl Shelf {
@@ -124,16 +119,6 @@ impl Shelf {
         let Recent { position, name, record: stored } = self.find(key)?;
         let (position, name) = (*position, name.clone());
         let old = std::mem::replace(stored, record.clone());
-        if record.as_ref().is_some_and(|it| it.is_split())
-            && !old.as_ref().is_some_and(|it| it.is_split())
-        {
-            self.set_text(Note::HasHeads, Some(""));
-        }
-        if record.as_ref().is_some_and(|new| new.is_sorted())
-            && !old.as_ref().is_some_and(|old| old.is_sorted())
-        {
-            self.set_text(Note::HasSortedSets, Some(""));
-        }
 
         let both = [old.as_ref(), record.as_ref()];
         self.sums.replace(position, key, both);
@@ -341,8 +326,6 @@ impl Note {
             Note::Promise(partition) => of(b'v', partition),
             Note::Spacer => [NOTES, b'v', 0xFF, 0xFF],
             Note::Pending(partition) => of(notes::PENDING[1], partition),
-            Note::HasHeads => [NOTES, b'p', 0xFF, 0xFF],
-            Note::HasSortedSets => [NOTES, b'p', 0xFE, 0],
             Note::DamageFound => notes::DAMAGE_FOUND,
             Note::DamageUnderRepair => notes::DAMAGE_UNDER_REPAIR,
         }

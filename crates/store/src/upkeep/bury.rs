@@ -5,7 +5,7 @@
 //! members (`collect.rs`).
 
 use super::dead::Wanted;
-use super::waves::{PARTITIONS_MAX, Waves};
+use super::waves::Waves;
 use super::{BREATH, INTERVAL, is_down, ready, upkeep_pause};
 use crate::config::Fault;
 use crate::io::Refusal;
@@ -87,7 +87,7 @@ fn expired_here(
 
 async fn bury(task: &Task, ring: &Ring, urgency: Urgency) {
     let partitions = Vec::from_iter(task.node().shelf.sums.used());
-    let mut waves = Waves::new(&mut task.node(), partitions, PARTITIONS_MAX);
+    let mut waves = Waves::new(&mut task.node(), partitions);
     let wanted = |node: &Node, partition| expired_here(node, ring, partition, urgency);
     while let Some(wave) = waves.next(task, wanted).await {
         let batches = Vec::from_iter(wave.into_iter().map(|(partition, group)| {

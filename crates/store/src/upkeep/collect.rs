@@ -19,10 +19,10 @@ use tidings_proto::wire::record::Bytes;
 
 use super::dead::Wanted;
 use super::survey::survey;
-use super::waves::{PARTITIONS_MAX, Wave, Waves};
+use super::waves::{Wave, Waves};
 use super::{is_down, ready, upkeep_pause};
 use crate::config::Fault;
-use crate::io::{Condition, Refusal};
+use crate::io::Refusal;
 use crate::message::{Answer, Question};
 use crate::node::{Ask, Node, Task};
 use crate::ring::{Member, Ring};
@@ -54,8 +54,6 @@ enum Pass {
     Incomplete,
 }
 
-/// Release 0.5 vouches for one partition at a time, so the calls of a wider wave would expire.
-const NARROW_WAVE: usize = 4;
 /// So many tombstones are worth the commits of a wave, and the calls for one of its partitions.
 const ENOUGH_FOR_WAVE: u64 = 64;
 const ENOUGH_FOR_PARTITION: u64 = 16;
@@ -74,7 +72,7 @@ pub(crate) async fn run(task: Task) {
         }
 
         let may_wait = task.now() < gathers_until;
-        if may_wait && !any_member(&task, |condition| condition.room.is_low).await {
+        if may_wait && !any_member_lacks_room(&task).await {
             keep_worthwhile(&task.node(), &mut partitions);
             collect(&task, &ring, partitions).await;
         } else if collect(&task, &ring, partitions).await == Pass::Complete {
@@ -97,10 +95,10 @@ fn can_collect(node: &Node, ring: &Ring) -> bool {
 }
 
 /// Asks the members. One that does not answer would fail the rounds anyway.
-async fn any_member(task: &Task, test: fn(Condition) -> bool) -> bool {
+async fn any_member_lacks_room(task: &Task) -> bool {
     survey(task, Time::NEVER).await.is_ok_and(|survey| {
-        let reports = survey.members.into_iter().filter_map(|(_, report)| report.ok());
-        reports.map(|report| report.condition.0.unwrap_or_default()).any(test)
+        let mut reports = survey.members.into_iter().filter_map(|(_, report)| report.ok());
+        reports.any(|report| report.condition.0.is_some_and(|it| it.room.is_low))
     })
 }
 
@@ -114,11 +112,7 @@ fn keep_worthwhile(node: &Node, partitions: &mut Vec<Partition>) {
 
 /// The next pass finds again what is left, and `tidings ring status` counts it.
 async fn collect(task: &Task, ring: &Ring, partitions: Vec<Partition>) -> Pass {
-    let is_older = |condition: Condition| condition.slow_disk.0.is_none();
-    let is_narrow = partitions.len() > NARROW_WAVE && any_member(task, is_older).await;
-    let width = if is_narrow { NARROW_WAVE } else { PARTITIONS_MAX };
-
-    let mut waves = Waves::new(&mut task.node(), partitions, width);
+    let mut waves = Waves::new(&mut task.node(), partitions);
     let mut ended = 0;
     let wanted = |node: &Node, _| can_collect(node, ring).then_some(Wanted::Tombstones);
     while let Some(wave) = waves.next(task, wanted).await {

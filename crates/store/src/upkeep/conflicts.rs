@@ -41,7 +41,7 @@ struct Sight {
     /// If that is a head, the same with the pieces that the shadow concerns.
     open: Option<Record>,
     shadow: Option<Arc<Shadow>>,
-    /// The shadow of each holder. An earlier release has no answer to that.
+    /// The shadow of each holder.
     shadows: Vec<Appended<Option<Arc<Shadow>>>>,
 }
 

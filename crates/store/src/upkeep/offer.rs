@@ -6,8 +6,6 @@
 
 use std::sync::Arc;
 
-use tidings_proto::wire::record::Appended;
-
 use super::pull::Source;
 use crate::io::Refusal;
 use crate::message::{Answer, Question};
@@ -94,14 +92,13 @@ impl Offer {
     /// The places of the records that the owner has not shown to have.
     async fn missing_at(&self, owner: &Source<'_>) -> Result<Vec<usize>, Refusal> {
         let answer = owner.ask(Some(self.scope), Question::Slots).await?;
-        let Answer::Sums { sums, reads_digests, .. } = answer else { return Err(Refusal::Invalid) };
+        let Answer::Sums { sums, .. } = answer else { return Err(Refusal::Invalid) };
 
         let is_doubtful =
             |&place: &usize| !self.sums.agree_in(self.records[place].position.slot(), &sums);
         let doubtful = Vec::from_iter((0..self.records.len()).filter(is_doubtful));
 
-        // Release 0.7 would drop the whole packet with the next question.
-        if doubtful.is_empty() || reads_digests != Appended(Some(true)) {
+        if doubtful.is_empty() {
             return Ok(doubtful);
         }
 

@@ -14,8 +14,6 @@ pub(super) struct Waves {
     unsearched: Vec<Partition>,
     /// Those of the last wave, which may have further groups.
     begun: VecDeque<(Partition, Search)>,
-    /// The most partitions in a wave.
-    width: usize,
     pub(super) has_given_up: bool,
 }
 
@@ -27,10 +25,10 @@ pub(super) const PARTITIONS_MAX: usize = 64;
 const WAVE: Size = Size { records: 512, bytes: 512 << 10 };
 
 impl Waves {
-    pub(super) fn new(node: &mut Node, mut partitions: Vec<Partition>, width: usize) -> Waves {
+    pub(super) fn new(node: &mut Node, mut partitions: Vec<Partition>) -> Waves {
         // Otherwise a partition that always takes too long would always hold up the same others.
         node.rng.shuffle(&mut partitions);
-        Waves { unsearched: partitions, begun: VecDeque::new(), width, has_given_up: false }
+        Waves { unsearched: partitions, begun: VecDeque::new(), has_given_up: false }
     }
 
     /// `wanted` says what to look for in a partition when its turn comes, if anything.
@@ -42,7 +40,8 @@ impl Waves {
         let mut wave = Wave::new();
         let mut searches = Vec::new();
         let mut size = Size { records: 0, bytes: 0 };
-        while wave.len() < self.width && size.records < WAVE.records && size.bytes < WAVE.bytes {
+        while wave.len() < PARTITIONS_MAX && size.records < WAVE.records && size.bytes < WAVE.bytes
+        {
             let Some((partition, mut search)) = self.next_search(task, &wanted) else { break };
 
             // The node reports a failed read by itself, and the next pass tries again.

@@ -53,7 +53,7 @@ impl AclReplica {
             let signs = |id| {
                 let facts = view.facts(id).filter(|_| view.is_signed(ACL))?;
                 let proof = facts.proof.as_ref()?;
-                Some(proof.knows_issuers && proof.certificate.has(Role::Administrator))
+                Some(proof.certificate.has(Role::Administrator))
             };
             let others = members.iter().filter(|it| it.id != me && it.status == Status::Alive);
             Vec::from_iter(others.map(|it| Peer {

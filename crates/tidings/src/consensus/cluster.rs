@@ -7,7 +7,6 @@ use tidings_consensus::cluster::{Cluster, Health, Lane, Later, Party, Peer, Stre
 use tidings_consensus::model::{Bytes, DecidedRing, Entry, LogId, VoterId};
 use tidings_proto::base::policy::RETIRES_TAG;
 use tidings_proto::io::{Alarm, Member, Status};
-use tidings_proto::membership::facts::STREAMS_SINCE;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -24,7 +23,7 @@ use crate::host::disk::{KNOWN_FILE, Remember};
 use crate::members::VOTER_TAG;
 use crate::services::{self, Catalog};
 use crate::signatures::Role;
-use crate::transport::lasting::{Streams, opening};
+use crate::transport::lasting::Streams;
 
 /// What consensus asks the store, whose rings it decides but cannot read.
 pub(crate) trait Rings: Send + Sync {
@@ -85,8 +84,6 @@ impl NodeCluster {
             incarnation: member.incarnation,
             offers,
             capacity: self.offers.capacity(member.id),
-            is_older: is_older(member),
-            protocol: member.protocol,
             retires,
             zone,
         }
@@ -133,7 +130,6 @@ impl Cluster for NodeCluster {
         Box::pin(async move {
             let to = match self.mirror.members().get(name) {
                 None => return Err(io::Error::new(io::ErrorKind::NotFound, "it is no member")),
-                Some(member) if is_older(member) => return Err(opening::older_release()),
                 Some(member) => (name, member.addr),
             };
             let opened = self.streams.connect(to, streams::PROTOCOL, streams::lane_number(lane));
@@ -224,10 +220,6 @@ impl Cluster for NodeCluster {
     fn random(&self) -> io::Result<[u8; 16]> {
         self.streams.host.random()
     }
-}
-
-fn is_older(member: &Member) -> bool {
-    member.protocol < STREAMS_SINCE
 }
 
 async fn in_words<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, String> {

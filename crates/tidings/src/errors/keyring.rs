@@ -5,7 +5,7 @@ use std::io;
 /// The limit on keys in one file. A rotation needs two.
 pub(crate) const KEYS_MAX: usize = 8;
 
-/// No key is added beyond this size, where releases before 0.6 stop reading.
+/// No key is added beyond this size.
 pub(crate) const WRITTEN_BYTES_MAX: u64 = 64 * 1024;
 
 /// Why a keyring file cannot be used. It never quotes the file.

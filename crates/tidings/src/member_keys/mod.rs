@@ -42,7 +42,6 @@
 //! deployment. If that would do harm, [hand it over](crate::owners#one-owner-for-each-shard).
 //!
 //! Once [`Node::joined`](crate::Node::joined) returns, a node has the keys that one of its peers had.
-//! If its seed runs release 0.5, which sees no such keys, they may follow a few seconds later.
 
 mod watch;
 

@@ -20,8 +20,7 @@ impl Default for EmitPlaces {
 
 impl Node {
     /// Sends an event to all members, and returns its number. Each member receives it once, in the
-    /// order of its sender. The name has at most 128 bytes and the payload 8 KiB, or 700 bytes
-    /// while some member has a release before 0.6.
+    /// order of its sender. The name has at most 128 bytes and the payload 8 KiB.
     ///
     /// This waits while a member is 512 events or 512 KiB behind, so a loop goes at the pace of the
     /// cluster. It stops waiting for a member that is silent for 2 s, or lags that far behind most

@@ -94,7 +94,6 @@ impl Node {
     /// Waits until all live members know the same members and have the same state as this node.
     ///
     /// With signatures, they must also have each signed change that one of them had before the call.
-    /// Members of a release before 0.6 cannot confirm that, and count without it.
     pub fn agreement(&self) -> Waiting {
         Waiting::new(&self.handle, Awaited::Agreement, Receipt::All)
     }
@@ -114,8 +113,6 @@ impl Node {
     /// Asks the program on a member, and waits for its answer for at most `limit`. Any number of
     /// [`questions`] can be open at once. Dropping the future withdraws one that still waits. A node
     /// can also ask itself.
-    ///
-    /// With a member before release 0.6, 16 questions are open at a time, each for at most 10 s.
     ///
     /// # Errors
     ///

@@ -98,7 +98,6 @@ impl Asking {
             let route = match member.status {
                 _ if member.id == me => Route::Here,
                 Status::Failed => Route::None(Reason::MemberFailed),
-                _ if member.protocol < PROTOCOL_WITH_STREAMS => Route::None(Reason::OlderRelease),
                 _ => Route::To(member.addr),
             };
             let response = asking.clone().response_of(member.name.clone(), route);
@@ -225,7 +224,6 @@ fn outcome(reply: Reply) -> Outcome {
 
 fn refusal(error: &io::Error) -> Reason {
     match error.kind() {
-        ErrorKind::Unsupported => Reason::OlderRelease,
         ErrorKind::ResourceBusy => Reason::Busy,
         _ => Reason::Unreachable(error.to_string()),
     }
@@ -251,5 +249,3 @@ const PATIENCE: Duration = Duration::from_millis(250);
 /// How often an opening that broke is repeated.
 const RETRIES: u32 = 2;
 const LOOK_PERIOD: Duration = Duration::from_millis(250);
-/// Older members would count the opening of a stream as an unknown frame, so they get none.
-const PROTOCOL_WITH_STREAMS: u8 = 3;

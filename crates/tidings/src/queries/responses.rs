@@ -54,8 +54,6 @@ pub enum Reason {
     Interrupted,
     /// Gossip has found it failed. If that happened during the query, it may have run.
     MemberFailed,
-    /// It runs a release without queries.
-    OlderRelease,
     /// Other members occupied all streams of this node until the time was up.
     NotAsked,
 }
@@ -161,7 +159,6 @@ impl Reason {
             Reason::Unreachable(_) => "unreachable",
             Reason::Interrupted => "interrupted",
             Reason::MemberFailed => "member_failed",
-            Reason::OlderRelease => "older_release",
             Reason::NotAsked => "not_asked",
         }
     }
@@ -177,7 +174,6 @@ impl fmt::Display for Reason {
             Reason::Unreachable(why) => write!(f, "unreachable: {why}"),
             Reason::Interrupted => f.write_str("the contact was lost; the query may have run"),
             Reason::MemberFailed => f.write_str("the member has failed"),
-            Reason::OlderRelease => f.write_str("runs a release without queries"),
             Reason::NotAsked => f.write_str("not asked: the asker had no free connection in time"),
         }
     }

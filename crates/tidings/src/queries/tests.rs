@@ -1,5 +1,5 @@
-//! Queries with members and peers that the public API cannot make: a thousand silent ones, older
-//! ones, and peers that break the rules.
+//! Queries with members and peers that the public API cannot make: a thousand silent ones,
+//! and peers that break the rules.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,13 +65,11 @@ async fn a_member_for_which_no_stream_is_free_is_reported_as_not_asked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_member_is_not_contacted_and_another_node_cannot_answer_for_a_member() {
+async fn another_node_cannot_answer_for_a_member() {
     let (a, _b) = pair(&Network::seeded(3)).await;
-    let [mut older, mut moved] = [(); 2].map(|()| a.members().get("b").unwrap().clone());
-    (older.protocol, moved.name) = (2, "c".to_owned());
-    let mut responses = ask(&a, Query::new(PING), &[older, moved]);
-    let first = responses.next().await.unwrap();
-    assert_eq!((first.result, first.elapsed), (Err(Reason::OlderRelease), Duration::ZERO));
+    let mut moved = a.members().get("b").unwrap().clone();
+    moved.name = "c".to_owned();
+    let mut responses = ask(&a, Query::new(PING), &[moved]);
     let other = Reason::Unreachable("another node has its address".to_owned());
     assert_eq!(responses.next().await.unwrap().result, Err(other));
 }

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use tidings_proto::NodeId;
-use tidings_proto::membership::facts::QUESTION_STREAMS_SINCE;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
@@ -31,8 +30,6 @@ struct Addressee {
     boot: u64,
     name: String,
     addr: SocketAddr,
-    /// The version that both nodes understand.
-    protocol: u8,
 }
 
 pub(crate) async fn ask(
@@ -78,9 +75,8 @@ impl AskError {
 async fn find(node: &Handle, id: NodeId) -> Result<Addressee, AskError> {
     let found = node.query(move |view, _| {
         let member = view.member_by_id(id)?;
-        let protocol = member.protocol.min(view.settings().limits.protocol);
         let boot = view.facts(id).map_or(0, |facts| facts.boot);
-        Some(Addressee { id, boot, name: member.name, addr: member.addr, protocol })
+        Some(Addressee { id, boot, name: member.name, addr: member.addr })
     });
     found.await?.ok_or(AskError::UnknownMember { member: id })
 }
@@ -98,19 +94,17 @@ async fn within(
 async fn ask_program(node: &Handle, to: &Addressee, text: &[u8]) -> Result<Vec<u8>, AskError> {
     let asked = node.shared().state::<AskedMembers>();
 
-    if to.protocol >= QUESTION_STREAMS_SINCE {
-        let mut pause = PAUSE_MIN;
-        loop {
-            match asked.line_to(node, to).ask(|| [&node.id().0, text].concat()).await {
-                LineOutcome::Ended(result) => return result,
-                LineOutcome::Refused => break,
-                LineOutcome::Again if node.shared().driver_requests.is_closed() => {
-                    return Err(AskError::Stopped);
-                }
-                LineOutcome::Again => sleep(pause).await,
+    let mut pause = PAUSE_MIN;
+    loop {
+        match asked.line_to(node, to).ask(|| [&node.id().0, text].concat()).await {
+            LineOutcome::Ended(result) => return result,
+            LineOutcome::Refused => break,
+            LineOutcome::Again if node.shared().driver_requests.is_closed() => {
+                return Err(AskError::Stopped);
             }
-            pause = PAUSE_MAX.min(2 * pause);
+            LineOutcome::Again => sleep(pause).await,
         }
+        pause = PAUSE_MAX.min(2 * pause);
     }
 
     let places = asked.single_places_at(to.id);
@@ -152,7 +146,7 @@ impl AskedMembers {
     }
 }
 
-/// A member before 0.6 drops a question if this many wait for its program.
+/// Each of these takes a connection of a member that has just refused a stream.
 const SINGLE_AT_ONCE: usize = 16;
 /// The pauses before a question is sent again that was not delivered.
 const PAUSE_MIN: Duration = Duration::from_millis(10);

@@ -67,8 +67,7 @@ pub enum AskError {
         /// The time that the caller allowed.
         limit: Duration,
     },
-    /// The connection has ended, as when either node stops or the member is declared failed. A
-    /// member of a release before 0.6 shows all its refusals like this.
+    /// The connection has ended, as when either node stops or the member is declared failed.
     #[error("the connection to {} has ended without an answer: {reason}", one_line(name))]
     Broken {
         /// The name of the member.

@@ -1,4 +1,4 @@
-//! A question on a connection of its own, as releases before 0.6 and access control send it.
+//! A question on a connection of its own, for access control and after a refused stream.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -113,7 +113,30 @@ const WAITING_MAX: usize = CONNECTIONS_MAX / 4;
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::testing::Network;
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_questions_hold_only_some_connections() {
+        let network = Network::seeded(1);
+        let b = network.node("b").start().await.unwrap();
+        let _questions = b.questions().unwrap();
+
+        let mut asked = Vec::new();
+        for name in ["c", "d", "e", "f"] {
+            let asker = network.node(name).start().await.unwrap();
+            asker.joined().await.unwrap();
+            asked.extend((0..16).map(|_| {
+                let (asker, addr) = (asker.clone(), b.addr());
+                tokio::spawn(async move { ask(&asker.handle, ("b", addr), b"").await })
+            }));
+        }
+
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(asked.iter().filter(|answer| !answer.is_finished()).count(), 48);
+    }
 
     #[test]
     fn questions_of_other_clusters_are_not_read() {

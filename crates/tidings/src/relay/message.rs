@@ -25,8 +25,6 @@ pub enum Request {
     FindScript { hash: Bytes },
     /// `SCRIPT FLUSH`.
     ForgetScripts,
-    /// Only release 0.4 sends this, to pause the scripts of a slot. It is ignored.
-    Claim { slot: u64, id: u64, is_held: bool },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +86,7 @@ pub enum Reply {
 }
 
 variants!(Kind { 1 Channel, 2 Pattern, 3 Shard });
+// 7 is retired.
 variants!(Request {
     1 Publish { kind, channel, payload },
     2 Count { kind, names },
@@ -95,7 +94,6 @@ variants!(Request {
     4 KeepScript { text },
     5 FindScript { hash },
     6 ForgetScripts,
-    7 Claim { slot, id, is_held },
 });
 variants!(Answer { 1 Counts(counts), 2 Names(names), 3 TooLarge, 4 Repeated });
 record!(Envelope { run, number, request });

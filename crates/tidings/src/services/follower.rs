@@ -6,7 +6,6 @@ use std::sync::Arc;
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Alarm, Event, Member, MemberChange, Status};
 use tidings_proto::lookup::HostState;
-use tidings_proto::membership::facts::EXTENDED_SINCE;
 use tidings_proto::node::EntryView;
 use tidings_proto::{NodeId, View};
 use tokio::sync::watch;
@@ -49,8 +48,8 @@ pub(super) struct Follower {
     /// Whether a change of a member concerns readers. A suspicion does not until it is avoided.
     members_changed: bool,
     /// The entries of this node that another process may have changed, such as an earlier one whose
-    /// disk was rolled back, or that a member of an older release may be unable to read. A signed
-    /// entry does not name its process, so each of its changes is here.
+    /// disk was rolled back. A signed entry does not name its process, so each of its changes is
+    /// here.
     disturbed: watch::Sender<Recent>,
 }
 
@@ -192,9 +191,6 @@ impl Attachment for Follower {
             Event::Member { member, change } => {
                 self.members_changed |=
                     !matches!(change, MemberChange::Suspect | MemberChange::Refute);
-                if member.protocol < EXTENDED_SINCE {
-                    self.disturbed.send_modify(Recent::note_all);
-                }
                 self.members.insert(member.id);
                 self.names.insert(member.name.clone());
             }

@@ -277,12 +277,8 @@ impl Publisher {
     async fn write(&self, Scope { offers, ids }: Scope) -> Result<(), Error> {
         let me = *self.id.borrow();
         let known = self.link.query(move |view| {
-            let has_older_member = view.has_older_member();
-            let counted = |EntryView { key, value, dot, .. }| {
-                // Older releases only accept a service under the id of its member.
-                let counts = dot.origin == me || dot.is_from(me) && !has_older_member;
-                (key, value.filter(|_| counts))
-            };
+            let counted =
+                |EntryView { key, value, dot, .. }| (key, value.filter(|_| dot.is_from(me)));
             let Some(ids) = ids else {
                 return view.entries(SERVICES, &me.0).map(counted).collect();
             };

@@ -142,7 +142,7 @@ impl PackedListing {
 
 const VERSION: u8 = 1;
 
-// The flags of a record. Releases before 0.7 read only the first two.
+// The flags of a record.
 const ALIVE: u8 = 1;
 const AVOIDED: u8 = 2;
 const UNSTEADY: u8 = 4;

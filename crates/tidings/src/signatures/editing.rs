@@ -11,7 +11,7 @@ use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
 use super::files::{self, Authorities, FILE_BYTES_MAX, unwritable};
-use super::growth::SizeLimit;
+use super::growth::limit_reached;
 use super::{FileError, joined};
 use crate::transport::secure::appending::append_locked;
 use crate::transport::secure::encoding::Encoding;
@@ -39,7 +39,7 @@ impl Editor<'_> {
         let mut bytes = Vec::new();
         (&file).take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(unwritable(path))?;
         if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(SizeLimit::Present.reached(path));
+            return Err(limit_reached(path));
         }
 
         let encoding = Encoding::of(&bytes);
@@ -54,10 +54,9 @@ impl Editor<'_> {
     pub(super) fn add(self, line: &str, reserve: Reserve) -> Result<(), FileError> {
         let start = if self.text.is_empty() || self.text.ends_with('\n') { "" } else { "\n" };
         let whole = [&self.text, start, line].concat();
-        let limit = SizeLimit::of_text(&whole);
         let bytes_max = match reserve {
-            Reserve::Keep => limit.bytes() - RESERVE_BYTES,
-            Reserve::Use => limit.bytes(),
+            Reserve::Keep => FILE_BYTES_MAX - RESERVE_BYTES,
+            Reserve::Use => FILE_BYTES_MAX,
         };
 
         let kept = needed_lines(&whole);
@@ -65,18 +64,17 @@ impl Editor<'_> {
             match self.write(&kept, bytes_max) {
                 // Needless lines must not hold up a revocation in a file that cannot be replaced.
                 Err(error) if IRREPLACEABLE.contains(&error.kind()) => {}
-                written => return self.explain(written, limit),
+                written => return self.explain(written),
             }
         }
 
         let added = self.encoding.encode(&whole[self.text.len()..]);
         let appended = append_locked(&self.file, &added, bytes_max);
-        self.explain(appended.and_then(|()| sync_name(self.path)), limit)
+        self.explain(appended.and_then(|()| sync_name(self.path)))
     }
 
     pub(super) fn replace(self, text: &str) -> Result<(), FileError> {
-        let limit = SizeLimit::of_text(text);
-        self.explain(self.write(&needed_lines(text), limit.bytes()), limit)
+        self.explain(self.write(&needed_lines(text), FILE_BYTES_MAX))
     }
 
     fn write(&self, text: &str, bytes_max: u64) -> io::Result<()> {
@@ -98,9 +96,9 @@ impl Editor<'_> {
         draft.finish_with(&bytes)
     }
 
-    fn explain(&self, written: io::Result<()>, limit: SizeLimit) -> Result<(), FileError> {
+    fn explain(&self, written: io::Result<()>) -> Result<(), FileError> {
         written.map_err(|error| match error.kind() {
-            ErrorKind::FileTooLarge => limit.reached(self.path),
+            ErrorKind::FileTooLarge => limit_reached(self.path),
             _ => unwritable(self.path)(error),
         })
     }

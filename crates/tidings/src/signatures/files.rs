@@ -19,7 +19,7 @@ use tidings_proto::trust::delegation::Delegation;
 use tidings_proto::trust::revocation::Revocation;
 use zeroize::Zeroizing;
 
-use super::growth::SizeLimit;
+use super::growth::limit_reached;
 use super::joined::{self, Joined};
 use super::{CertificateStatus, FileError, FileFault};
 use crate::transport::secure::appending::append_within;
@@ -33,9 +33,9 @@ pub(super) const NODE_KEY: &str = "node-key";
 pub(super) const CERTIFICATE: &str = "certificate";
 pub(super) const ISSUER: &str = "issuer";
 pub(super) const ISSUER_KEY: &str = "issuer-key";
-pub(super) const VERSION: &str = "version";
-/// With this version, a file of authorities may be larger than releases before 0.6 allow.
-pub(super) const LARGE: u8 = 2;
+const VERSION: &str = "version";
+/// Stored files of authorities can have a line with this version, which has no effect.
+const LARGE: u8 = 2;
 
 /// What the file of a node has.
 pub(super) struct Holder {
@@ -107,7 +107,7 @@ impl Authorities {
                 let key = self.keys.iter().find(|key| AuthorityId::of(key) == it.authority);
                 key.is_some_and(|key| !it.is_signed_by(key, curve::verify))
             };
-            let mut advice = "a second record, which earlier releases ignore: give it its own line";
+            let mut advice = "a second record: give it its own line";
             match record {
                 Joined::Authority(key) => self.keys.push(key),
                 Joined::Issuer(it) => self.delegations.push(it),
@@ -163,9 +163,7 @@ pub(super) fn read_authorities(path: &Path) -> Result<Authorities, FileError> {
 pub(super) fn read_authorities_text(path: &Path) -> Result<Zeroizing<String>, FileError> {
     match read_text(path, FILE_BYTES_MAX) {
         Ok((text, _)) => Ok(text),
-        Err(error) if error.kind() == ErrorKind::FileTooLarge => {
-            Err(SizeLimit::Present.reached(path))
-        }
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => Err(limit_reached(path)),
         Err(source) => {
             let fault = FileFault::Unreadable { source, expected: FILE_OF_AUTHORITIES };
             Err(FileError { path: path.to_owned(), fault })

@@ -11,7 +11,6 @@ use tidings_proto::trust::revocation::Revocation;
 
 use super::editing::{Editor, Reserve};
 use super::files::{self, Authorities, line, unwritable};
-use super::growth::SizeLimit;
 use super::issued::List;
 pub use super::links::{Link, extended, leads_on};
 use super::{Authority, CertificateStatus, FileError, IssuerStatus, IssuerTerms};
@@ -115,11 +114,6 @@ pub fn check_terms(terms: &super::Terms) -> Result<(), String> {
     terms.check()
 }
 
-/// Drops the lines of a file of authorities that have no effect. Fails if it stays beyond its limit.
-pub fn compact(authorities: &Path) -> Result<(), FileError> {
-    Editor::open(authorities)?.compact()
-}
-
 /// Removes all other authorities from the file, with their issuers and revocations.
 pub fn trust_only(authority: &Authority) -> Result<(), FileError> {
     let path = &authority.authorities;
@@ -128,9 +122,6 @@ pub fn trust_only(authority: &Authority) -> Result<(), FileError> {
         files::parse_authorities(path, &editor.text)?;
 
     let mut text = line(files::AUTHORITY, &authority.key.public_key(), &authority.id()).to_string();
-    if SizeLimit::of_text(&editor.text) == SizeLimit::Present {
-        text += &line(files::VERSION, &[files::LARGE], "");
-    }
 
     let id = AuthorityId::of(&authority.key.public_key());
     for issuer in delegations.iter().filter(|issuer| issuer.authority == id) {

@@ -119,7 +119,7 @@ pub(super) fn encode(all: &BTreeMap<Prefix, Stored>) -> Vec<u8> {
             put_bytes(&mut out, value);
         }
     }
-    // Release 0.4 ignores these, so it can still read the file.
+    // A file that release 0.4 has stored ends before these.
     for stored in all.values() {
         put_varint(&mut out, stored.version.unwrap_or(NO_VERSION));
     }
@@ -160,7 +160,7 @@ pub(super) fn decode(bytes: &[u8]) -> Decoded<BTreeMap<Prefix, Stored>> {
     Ok(all)
 }
 
-/// In the data directory. Older releases ignore it.
+/// In the data directory.
 pub(super) const FILE: &str = "sites.kept";
 const MAGIC: &[u8] = b"tidings kept\n";
 const VERSION: u8 = 1;

@@ -44,7 +44,7 @@ pub(super) enum Frame<'a> {
     Close {
         channel: u64,
     },
-    /// The sender reads compressed frames. Release 0.4 does not, and ignores this one.
+    /// The sender reads compressed frames.
     Decompresses,
     /// Another frame, compressed.
     Compressed(&'a [u8]),
@@ -106,7 +106,7 @@ pub(super) struct Condition {
     pub(super) has_content: bool,
     /// Why the copy does not follow its source, and for how long it has not.
     pub(super) fault: Option<(SiteError, Duration)>,
-    /// The number that the source has given to the content. Release 0.4 sends none.
+    /// The number that the source has given to the content.
     pub(super) version: Option<u64>,
 }
 

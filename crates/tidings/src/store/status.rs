@@ -91,7 +91,7 @@ pub struct Report {
     pub hints: usize,
     /// The size of its keys and records, before compression.
     pub bytes: u64,
-    /// The size of its files; `None` for a member of an earlier release.
+    /// The size of its files, if it has reported that.
     pub disk_bytes: Option<u64>,
     /// What is left on their file system.
     pub free_bytes: Option<u64>,

@@ -54,7 +54,7 @@ pub(super) async fn introduce(
         if !gate.requires() {
             return Ok(());
         }
-        // An earlier release would report any other content as a forgery.
+        // A node without signatures would report any other content as a forgery.
         let hint = (Content::Exchange, Message::Request, &credentials::refusal(MISSING)[..]);
         let _ = link.write(&group, challenge, hint).await; // only a hint
         return Err(Distrust::Theirs(MISSING).into());

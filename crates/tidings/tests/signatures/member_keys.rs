@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
+use tidings::Node;
 use tidings::signatures::Signatures::{Off, Require, Warn};
-use tidings::{Config, Node, Service};
-use tidings_proto::membership::facts::MEMBER_KEYS_SINCE;
 use tidings_sweep::{seeds, sized};
 use tokio::time::sleep;
 
 use crate::member_keys::seeded::run_scenario;
 use crate::signatures::fixture::{Alarms, Fixture, joined, meet, until};
-use crate::signatures::state::offered;
 
 fn ready_at(node: &Node) -> Vec<String> {
     node.member_keys().snapshot().having("ready").map(|(member, _)| member.name.clone()).collect()
@@ -47,16 +45,11 @@ async fn keys_outlast_a_renewed_certificate_and_go_with_a_revoked_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_pass_between_modes_and_older_members_notice_nothing() {
+async fn keys_pass_between_modes() {
     let fixture = Fixture::new(2);
-    let mut config = Config::lan();
-    config.limits.protocol = MEMBER_KEYS_SINCE - 1;
-    let older = joined(fixture.node("older", Warn).config(config)).await;
     let signing = joined(fixture.node("signing", Warn)).await;
     let unsigned = joined(fixture.node("unsigned", Off)).await;
-    meet([&older, &signing, &unsigned]).await;
-    signing.services().register(Service::new("web", 80)).await.unwrap();
-    offered([&older], "web", 1).await;
+    meet([&signing, &unsigned]).await;
     sleep(Duration::from_secs(10)).await;
 
     let alarms = Alarms::of(&signing);
@@ -66,7 +59,5 @@ async fn keys_pass_between_modes_and_older_members_notice_nothing() {
     assert_eq!([ready_at(&signing), ready_at(&unsigned)], [["signing", "unsigned"]; 2]);
 
     sleep(Duration::from_secs(20)).await;
-    let stats = older.stats().await.unwrap();
-    assert_eq!((stats.frame_unknown, stats.drop_malformed), (0, 0));
-    assert!(ready_at(&older).is_empty() && alarms.named("rejected").is_empty());
+    assert!(alarms.named("rejected").is_empty());
 }

@@ -20,7 +20,7 @@ fn another_site_is_found_and_its_last_copies_outlast_it() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let (keyring, file) = (path("wan.key"), path("tidings.toml"));
-    assert!(run(&["keygen", &keyring]).status.success());
+    assert!(run(&["keyring", "add", &keyring]).status.success());
     let [west_addrs, east_addrs] = [(); 2].map(|()| [free_address(), free_address()]);
     let gateway = |name: &str, site: &str, [bind, wan]: &[String; 2], settings: &str| {
         std::fs::write(&file, settings).unwrap();

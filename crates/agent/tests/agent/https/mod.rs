@@ -26,7 +26,7 @@ fn commands_work_over_https_alone_and_say_what_they_lack() {
     site.write("value", &value);
     site.succeed("TIDINGS_CACERT=ca.pem CONSUL_CACERT=none kv put k --file value");
     assert!(site.succeed("CONSUL_CACERT=ca.pem kv get k").trim_end() == value);
-    site.succeed("TIDINGS_CACERT=ca.pem snapshot save saved");
+    site.succeed("TIDINGS_CACERT=ca.pem kv backup saved");
     let status = site.succeed("TIDINGS_CACERT=ca.pem TIDINGS_TLS_SERVER_NAME=agent.test status");
     expect(&status, &format!("https://{}", site.https));
     site.install("other", Authority::new("other", YEAR).unwrap().pair());

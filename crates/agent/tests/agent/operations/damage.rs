@@ -59,7 +59,7 @@ fn an_empty_log_replaces_one_that_is_lost_and_everything_works_again() {
     let mut voters = Voters::found(1, &["--strong", "m/", "--store"]);
     let shell = Shell { agent: &voters.agents[0], folder: dir.path() };
     shell.ok("kv put m/k v");
-    shell.ok("snapshot save saved");
+    shell.ok("kv backup saved");
     shell.refuses("consensus recover a --empty --yes --force", 1, "\"a\" has a copy");
 
     fs::remove_file(voters.data_dir(0).join("consensus.redb")).unwrap();
@@ -77,7 +77,7 @@ fn an_empty_log_replaces_one_that_is_lost_and_everything_works_again() {
     );
 
     assert_eq!(with_quorum(shell.agent, "GET", "/v1/kv/?keys", b"").text().trim(), "[]");
-    shell.ok("snapshot restore saved");
+    shell.ok("kv restore saved");
     assert_eq!(shell.ok("kv get m/k"), "v");
     assert_eq!(with_quorum(shell.agent, "PUT", "/v1/session/create", b"").status, 200);
     shell.ok("ring commit");

@@ -114,14 +114,14 @@ fn snapshots_carry_strong_keys_but_neither_locks_nor_hidden_entries() {
     let everything = "a = 1\nm/k = real\nz = 3\n";
     assert_eq!(shell.ok("kv get --recurse "), everything);
 
-    shell.ok("snapshot save all");
+    shell.ok("kv backup all");
     let export = shell.ok("kv export");
     let entry = |key, flags, value| json!({ "key": key, "flags": flags, "value": value });
     let entries =
         json!([entry("a", 0, "MQ=="), entry("m/k", 7, "cmVhbA=="), entry("z", 0, "Mw==")]);
     assert_eq!(serde_json::from_str::<serde_json::Value>(&export).unwrap(), entries);
     std::fs::write(folder.join("export"), export).unwrap();
-    for back in ["snapshot restore all", "kv import export"] {
+    for back in ["kv restore all", "kv import export"] {
         shell.ok("kv delete --recurse ");
         shell.ok(back);
         assert_eq!(shell.ok("kv get --recurse "), everything, "{back}");
@@ -134,27 +134,25 @@ fn snapshots_carry_strong_keys_but_neither_locks_nor_hidden_entries() {
     let plain = Agent::start("plain", &[]);
     plain.wait_until_ready();
     let other = Shell { agent: &plain, folder };
-    other.ok("snapshot restore all");
+    other.ok("kv restore all");
     assert_eq!(other.ok("kv get --recurse "), everything);
-    for line in
-        ["kv update m/n add 1", "kv put m/t 1 --ttl 1h", "kv put m/u 1", "snapshot save odd"]
-    {
+    for line in ["kv update m/n add 1", "kv put m/t 1 --ttl 1h", "kv put m/u 1", "kv backup odd"] {
         other.ok(line);
     }
-    let refused = shell.settled("snapshot restore odd");
+    let refused = shell.settled("kv restore odd");
     has(&String::from_utf8_lossy(&refused.stderr), "restored 4 keys, and the agent refused 2");
     assert_eq!((shell.ok("kv list m/"), hidden()), ("m/k\nm/u\n".to_owned(), String::new()));
 
     let data = shell.json("status")["data_dir"].as_str().unwrap().to_owned();
     voters.agents[0].kill();
-    other.refuses(&format!("snapshot save cold --data-dir {data}"), 1, "--gossip-only");
-    other.ok(&format!("snapshot save cold --data-dir {data} --gossip-only"));
+    other.refuses(&format!("kv backup cold --data-dir {data}"), 1, "--gossip-only");
+    other.ok(&format!("kv backup cold --data-dir {data} --gossip-only"));
     has(&other.ok(&format!("kv export a --data-dir {data} --gossip-only")), "MQ==");
     let alone = Shell { agent: &stranger, folder };
-    for line in ["snapshot save none", "kv export m", "kv list"] {
+    for line in ["kv backup none", "kv export m", "kv list"] {
         has(&one_line_failure(&alone.run(line), 1), "--gossip-only");
     }
     assert!(!folder.join("none").exists());
     has(&one_line_failure(&alone.run("kv import export"), 1), "\"a\" does not answer");
-    alone.ok("snapshot save some --gossip-only");
+    alone.ok("kv backup some --gossip-only");
 }

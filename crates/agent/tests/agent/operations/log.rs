@@ -103,7 +103,7 @@ fn a_lost_quorum_is_shown_and_recovered_from() {
     let listed = shell.run("kv list");
     assert_eq!(listed.stdout, b"a\nm/k\n");
     has(&one_line_failure(&listed, 0), "strong keys may be outdated");
-    for line in ["consensus backup monday", "kv delete --recurse ", "snapshot save none"] {
+    for line in ["consensus backup monday", "kv delete --recurse ", "kv backup none"] {
         assert_eq!(shell.run(line).status.code(), Some(1), "{line}");
     }
     assert_eq!(shell.ok("kv get a"), "1");

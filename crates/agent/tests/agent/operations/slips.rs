@@ -22,7 +22,7 @@ fn each_read_of_an_agent_that_has_not_joined_says_so_in_one_line() {
         "flag get f",
         "rtt b",
         "trace k",
-        "store status",
+        "ring status",
         "store get k",
         "consensus status",
     ] {
@@ -141,7 +141,7 @@ fn deleting_a_held_lock_names_its_holder_and_asks_on_a_terminal() {
 #[test]
 fn models_say_what_they_do_not_model() {
     let is_textbook = |more: &[&str]| {
-        let output = run(&[&["sim", "plan", "--nodes", "5"], more].concat());
+        let output = run(&[&["plan", "--nodes", "5"], more].concat());
         assert!(output.status.success(), "{output:?}");
         output.stdout.starts_with(b"This is textbook gossip")
     };

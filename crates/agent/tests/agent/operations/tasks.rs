@@ -53,7 +53,7 @@ fn a_service_is_registered_maintained_and_deregistered() {
 fn a_new_token_allows_what_was_asked_and_other_files_stay_untouched() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("tokens").display().to_string();
-    let add = |access| run(&["token", "add", &file, "--access", access]);
+    let add = |access| run(&["token-file", "add", &file, "--access", access]);
     let token = |access| String::from_utf8(add(access).stdout).unwrap().trim().to_owned();
     let read = token("read");
     fs::write(&file, format!("\u{feff}# edited\r\nread {read}")).unwrap();

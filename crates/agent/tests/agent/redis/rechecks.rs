@@ -20,7 +20,7 @@ fn owner_and_gateway() -> (Agent, Agent, tempfile::TempDir) {
         command
     };
     let owner = "authority issue a --role voter --role store";
-    for line in ["keygen keyring", "authority init", owner, "authority issue b"] {
+    for line in ["keyring add keyring", "authority init", owner, "authority issue b"] {
         assert!(here().args(line.split(' ')).output().unwrap().status.success(), "{line}");
     }
     let start = |name: &str, users: &str, more: &[&str]| {

@@ -105,7 +105,7 @@ fn the_backups_of_each_release_restore_whole() {
         expect_store(&agent, dir.path());
         assert_eq!(read(&agent, "/v1/tidings/ring")["linearizable"], true);
         ask(&agent, "kv delete --recurse locks/");
-        ask(&agent, &format!("snapshot restore {}", path("snapshot.backup")));
+        ask(&agent, &format!("kv restore {}", path("snapshot.backup")));
         expect_strong_keys(&agent);
         expect_gossip(&agent);
         expect_no_damage(&[&agent]);

@@ -21,25 +21,16 @@ impl Desk {
 
 #[test]
 #[ignore = "costly"]
-fn the_file_of_authorities_warns_early_and_outgrows_older_agents_only_with_its_version() {
+fn the_file_of_authorities_warns_early_and_keeps_room_for_a_new_authority() {
     let desk = Desk::with_cluster();
     let revoke = format!("authority revoke web --force {FILES}");
-    desk.fill(LIST, 4 << 20);
+    desk.fill(LIST, 32 << 20);
     let printed = desk.run(&format!("authority revoke gone --force {FILES}"));
-    assert!(printed.contains("50 % of the 8 MiB") && printed.contains("wiped"), "{printed}");
+    assert!(printed.contains("50 % of the 64 MiB") && printed.contains("wiped"), "{printed}");
 
-    desk.fill(LIST, (8 << 20) - 1000);
-    desk.refuses(&revoke, 2, "add the line `version 02`");
+    desk.fill(LIST, (64 << 20) - 1000);
+    desk.refuses(&revoke, 2, "change the authority");
     desk.run(&format!("authority init --key next.key --authorities {LIST}"));
-
-    desk.fill(LIST, (8 << 20) + 1);
-    let error = one_line_failure(&desk.attempt("setup renew x"), 1);
-    assert!(error.contains("agents before 0.6"), "{error}");
-    assert!(desk.read("x/hosts/a/authorities.txt").len() < 1000);
-
-    desk.edit(LIST, |text| format!("{text}Version 2\n"));
-    assert!(!desk.run(&revoke).contains("warning"));
-    assert!(desk.read(LIST).ends_with(" web\n"));
 
     desk.resize(LIST, (64 << 20) + 1);
     let error = one_line_failure(&desk.attempt("setup remove x c"), 1);
@@ -56,7 +47,7 @@ fn a_new_authority_ends_the_old_revocations_and_lets_no_revoked_host_in() {
 
     desk.rotate("authority", 3);
     let copy = desk.read("x/hosts/a/authorities.txt");
-    assert_eq!(Vec::from_iter(copy.lines().skip(1)), ["version 02"]);
+    assert_eq!(copy.lines().count(), 1, "{copy}");
     assert!(desk.run("setup renew x").contains("web is revoked"));
     desk.refuses("setup renew x web", 1, "web is revoked");
 }

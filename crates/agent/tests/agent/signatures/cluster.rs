@@ -56,17 +56,17 @@ fn a_cluster_goes_from_off_to_require_and_keeps_its_services_and_keys() {
     assert_has(&site.ok(&at(&a, "status")), &["signatures    require", "roles administrator"]);
 
     // Only an administrator changes external services, also through a snapshot.
-    site.ok(&at(&b, "snapshot save all"));
-    site.ok(&at(&b, "snapshot restore all"));
+    site.ok(&at(&b, "kv backup all"));
+    site.ok(&at(&b, "kv restore all"));
     let refused = b.put("/v1/catalog/register", EXTERNAL);
     assert_eq!(refused.status, 403);
     assert_has(&refused.text(), &["--role administrator"]);
     site.fails(&at(&b, "force-leave a"), 1, &["--role administrator"]);
     assert_eq!(a.put("/v1/catalog/deregister", br#"{"Node":"rds"}"#).status, 200);
     wait_for_services(&b, &["web"]);
-    let errors = String::from_utf8(site.run(&at(&b, "snapshot restore all")).stderr).unwrap();
+    let errors = String::from_utf8(site.run(&at(&b, "kv restore all")).stderr).unwrap();
     assert_eq!(errors.matches("--role administrator").count(), 1, "{errors}");
-    site.ok(&at(&a, "snapshot restore all"));
+    site.ok(&at(&a, "kv restore all"));
     wait_for_services(&b, &["sql", "web"]);
 }
 

@@ -90,9 +90,7 @@ fn start_issuer(site: &Site, lifetime_ms: u64) -> (Agent, String) {
     write_secret(site, "key.pem", &pair.key);
     write_secret(site, "tokens", &format!("write {TOKEN}\n"));
     site.ok("authority issue admin --role administrator");
-    site.ok(&format!(
-        "authority delegate web --names web-* --service web --lifetime {lifetime_ms}ms"
-    ));
+    site.ok(&format!("authority delegate web --names web-* --service web --ttl {lifetime_ms}ms"));
     let settings = format!(
         "https = '{https}'\ntls_cert_file = 'cert.pem'\ntls_key_file = 'key.pem'\n\
          http_tokens = 'tokens'\nacl_default_policy = 'allow'\nissuer_key = 'web.issuer'"

@@ -16,7 +16,7 @@ fn an_authority_issues_shows_and_revokes() {
     let site = Site::new();
     site.fails("authority init", 2, &["authority.key", "never replaced"]);
     assert_has(&site.ok("authority issue a"), &["no service", "--certificate a.cert"]);
-    let again = site.ok("authority issue a --service web,api-* --role Voter --lifetime 90d");
+    let again = site.ok("authority issue a --service web,api-* --role Voter --ttl 90d");
     assert_has(&again, &["(90 days)", "tidings reload"]);
     let shown: Value = serde_json::from_str(&site.ok("authority show a.cert --json")).unwrap();
     assert_eq!(
@@ -34,8 +34,8 @@ fn an_authority_issues_shows_and_revokes() {
         ("issue c --out authority.key", "expected no file"),
         ("issue c --out a.cert", "expected no file"),
         ("issue c --role king", "administrator"),
-        ("issue c --lifetime 90", "such as 90d"),
-        ("issue c --lifetime 0s", "1 s to 100 years"),
+        ("issue c --ttl 90", "such as 90d"),
+        ("issue c --ttl 0s", "1 s to 100 years"),
         ("issue c --key a.cert", "authority init"),
         ("revoke c --key nowhere", "authority init"),
         ("show authority.key", "authority issue"),

@@ -37,7 +37,7 @@ fn hosts_follow_a_rotation_of_everything_while_running_frozen_off_or_not_yet_sta
         wait_for_hosts(&site, &admin, &["web-1"]);
     };
 
-    site.ok("keygen next-keyring");
+    site.ok("keyring add next-keyring");
     site.write("keyring", &format!("{}{}", old[0], read(&site, "next-keyring")));
     site.write("ca.pem", &format!("{}{}", old[2], tls.pair().certificate));
     deploy("authority.key", "web.issuer");

@@ -24,7 +24,7 @@ struct Site(TempDir);
 impl Site {
     fn new() -> Site {
         let site = Site(tempfile::tempdir().unwrap());
-        site.ok("keygen keyring");
+        site.ok("keyring add keyring");
         site.ok("authority init");
         site
     }

@@ -65,16 +65,16 @@ fn readers_see_whole_versions_and_cannot_write() {
     assert_has(&site.ok(&at(&b, "certificates")), &[shown["root"].as_str().unwrap()]);
 
     // A snapshot has the keys, and only a publisher can bring them back.
-    site.ok(&at(&b, "snapshot save all"));
+    site.ok(&at(&b, "kv backup all"));
     site.write("none", "[]");
     site.ok(&at(&a, "publish config none --allow-empty"));
     wait_for_keys(&site, &b, "");
-    let errors = String::from_utf8(site.run(&at(&b, "snapshot restore all")).stderr).unwrap();
+    let errors = String::from_utf8(site.run(&at(&b, "kv restore all")).stderr).unwrap();
     assert_eq!(errors.matches("is protected").count(), 1, "{errors}");
     site.ok(&at(&a, "publish config all"));
     wait_for_keys(&site, &b, "w\nx\n");
     site.stop(b);
-    site.fails("snapshot save rescue --data-dir b.data", 1, &["signatures", "--gossip-only"]);
+    site.fails("kv backup rescue --data-dir b.data", 1, &["signatures", "--gossip-only"]);
 }
 
 #[test]

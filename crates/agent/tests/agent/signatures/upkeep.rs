@@ -15,13 +15,13 @@ fn shown(site: &Site, file: &str) -> (Value, Value, u64) {
 #[test]
 fn a_renewal_keeps_the_terms_unless_flags_name_others() {
     let site = Site::new();
-    site.ok("authority issue a --role administrator --service web --lifetime 90d");
+    site.ok("authority issue a --role administrator --service web --ttl 90d");
     let terms = |days| (json!(["administrator"]), json!(["web"]), days);
     site.ok("authority issue a");
     assert_eq!(shown(&site, "a.cert"), terms(90));
     // The file has gone to its host, so only the list knows its terms.
     fs::remove_file(site.path("a.cert")).unwrap();
-    site.ok("authority issue a --lifetime 30d");
+    site.ok("authority issue a --ttl 30d");
     assert_eq!(shown(&site, "a.cert"), terms(30));
     let reset = site.run("authority issue a --reset");
     assert_has(
@@ -55,7 +55,7 @@ fn an_agent_takes_a_renewed_file_by_itself_unless_that_drops_a_role() {
     let a = site.start("a", "require", "", None);
     // A start can take long, so the brief certificate comes by a reload.
     eventually("it has a brief certificate", || {
-        site.ok("authority issue a --lifetime 3s");
+        site.ok("authority issue a --ttl 3s");
         site.run(&at(&a, "reload")).status.success().then_some(())
     });
     site.ok("authority issue a --reset");

@@ -32,7 +32,7 @@ fn a_backup_restores_kinds_and_deadlines_and_a_damaged_one_restores_nothing() {
     assert_eq!(cluster.run(&["store", "backup", "-"]).stderr, b"tidings: saved 7 keys\n");
     let left_before = left_ms();
     assert!(cluster.succeed(&["store", "restore", &file, "--dry-run"]).contains("has 7 keys"));
-    let snapshot = cluster.run(&["snapshot", "save", &cluster.path("snapshot")]);
+    let snapshot = cluster.run(&["kv", "backup", &cluster.path("snapshot")]);
     assert!(one_line_failure(&snapshot, 0).contains("leaves out the store"));
 
     let keys = ["large/0", "large/1", "large/2", "session", "visits", "user"];

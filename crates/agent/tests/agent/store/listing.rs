@@ -27,10 +27,10 @@ fn a_list_has_each_matching_key_once_although_it_comes_in_parts() {
     let found: Value = serde_json::from_str(&list(&["--search", "cA", "--json"]).concat()).unwrap();
     assert_eq!(found, json!({"key": "Cart", "kind": "set", "deadline_ms": null}));
 
-    assert!(cluster.succeed(&["store", "status"]).starts_with("ring "));
+    assert!(cluster.succeed(&["ring", "status"]).starts_with("ring "));
     for (copies, warning) in [("2", "survives no failure"), ("4", "no more failures than 3")] {
-        let output = cluster.run(&["store", "plan", "--copies", copies]);
+        let output = cluster.run(&["ring", "plan", "--copies", copies]);
         assert!(String::from_utf8_lossy(&output.stderr).contains(warning), "{output:?}");
     }
-    assert_eq!(cluster.run(&["store", "plan", "--copies", "3"]).stderr, b"");
+    assert_eq!(cluster.run(&["ring", "plan", "--copies", "3"]).stderr, b"");
 }

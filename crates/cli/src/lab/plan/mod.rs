@@ -205,7 +205,7 @@ fn reported(status: &Status) -> Result<Source, Failure> {
         transmit_factor: timers.transmit_factor,
         probe_period: millis(timers.probe_period_ms)?,
         probe_timeout: millis(timers.probe_timeout_ms)?,
-        gossip: timers.gossip && timers.rumours,
+        gossip: timers.gossip,
         anti_entropy: timers.anti_entropy,
         detector: timers.detector.parse().unwrap_or(Detector::Swim),
         ..Config::lan()

@@ -27,12 +27,8 @@ pub(crate) struct Flags {
     /// The kind of scenarios: network, restarts or overload [default: network].
     #[arg(long, value_name = "NAME")]
     workload: Option<Workload>,
-    /// The workload by number: 1 to 3 for network, 4 for restarts, 5 for overload.
-    #[arg(long, value_name = "N", hide = true, conflicts_with = "workload")]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=5))]
-    generation: Option<u64>,
     /// Run the scenario of a file that --shrink wrote.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "workload", "generation"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "workload"])]
     replay: Option<PathBuf>,
     /// Threads [default: all cores]; results do not depend on it.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -49,17 +45,6 @@ pub(crate) struct Flags {
     /// Print one JSON object per line: each failure, then the summary.
     #[arg(long)]
     json: bool,
-}
-
-impl Flags {
-    fn workload(&self) -> Workload {
-        self.workload.or(self.generation.and_then(Workload::from_generation)).unwrap_or_default()
-    }
-
-    /// The number that scripts expect in the output and in the names of files.
-    fn generation_of(&self, workload: Workload) -> u64 {
-        self.generation.unwrap_or(workload.generation())
-    }
 }
 
 fn seeds(text: &str) -> Result<Range<u64>, String> {
@@ -90,9 +75,10 @@ fn run_batch(flags: &Flags, work: &Work<'_>) -> Result<(), Failure> {
     let started = Instant::now();
     let range = flags.seeds.clone().expect("clap asks for seeds or a file");
     let asked = range.end - range.start;
-    let results = run_seeds(work, flags.workload(), range, text(flags), &|violation| {
-        report(flags, violation);
-    });
+    let results =
+        run_seeds(work, flags.workload.unwrap_or_default(), range, text(flags), &|violation| {
+            report(flags, violation);
+        });
     summarize(flags, &results, asked, started.elapsed());
     if flags.shrink {
         for violation in results.violations.iter().take(SHRUNK_MAX) {
@@ -115,7 +101,6 @@ fn report(flags: &Flags, violation: &Violation) {
         print_or_ignore(
             &json!({"failure": {
                 "seed": options.seed, "rule": violation.rule, "workload": options.workload,
-                "generation": flags.generation_of(options.workload),
                 "replay": replay, "lines": lines,
             }})
             .to_string(),
@@ -139,8 +124,7 @@ fn summarize(flags: &Flags, results: &BatchResults, asked: u64, took: Duration) 
             s.map(|s| json!({"p50": s.p50, "p99": s.p99, "p999": s.p999, "max": s.max}))
         };
         print_or_ignore(&json!({"summary": {
-            "seeds": results.run, "asked": asked, "workload": flags.workload(),
-            "generation": flags.generation_of(flags.workload()),
+            "seeds": results.run, "asked": asked, "workload": flags.workload.unwrap_or_default(),
             "failed": results.violations.len(), "rules": results.by_rule(),
             "seconds": seconds, "seeds_per_second": per_second, "inputs": results.inputs,
             "session_acts": results.served, "session_stale": results.stale,
@@ -177,11 +161,7 @@ fn shrink_and_report(flags: &Flags, work: &Work<'_>, violation: &Violation) -> R
     let options = &violation.scenario.options;
     let smaller = shrink(violation, flags.tries, NO_RULE, &|| work.stopped());
     let (before, after) = smaller.steps;
-    let kind = match flags.workload {
-        Some(workload) => workload.to_string(),
-        None => flags.generation_of(options.workload).to_string(),
-    };
-    let path = format!("tidings-fuzz-{kind}-{}.json", options.seed);
+    let path = format!("tidings-fuzz-{}-{}.json", options.workload, options.seed);
     if !smaller.repeats {
         print_or_ignore(&format!(
             "seed {}: replaying its steps does not reproduce the failure",

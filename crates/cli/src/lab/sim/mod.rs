@@ -21,15 +21,10 @@ use indicatif::{ProgressBar, ProgressStyle};
 use tidings_server::failure::Failure;
 use tidings_sim::work::Work;
 
-use crate::client::Client;
-
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum Sim {
     /// Run a scenario on a virtual network, or list the built-in ones.
     Run(run::Flags),
-    /// The same as `plan`.
-    #[command(hide = true)]
-    Plan(super::plan::Flags),
     /// Simulate how one update spreads by push, pull or push-pull.
     Epidemic(epidemic::Flags),
     /// Simulate rumor mongering, where nodes stop sending an update (Demers and others, 1987).
@@ -60,10 +55,9 @@ pub(crate) struct Effort {
     pub(crate) seed: u64,
 }
 
-pub(crate) fn run(agent: Result<Client, Failure>, command: Sim) -> Result<(), Failure> {
+pub(crate) fn run(command: Sim) -> Result<(), Failure> {
     match command {
         Sim::Run(flags) => run::run(&flags),
-        Sim::Plan(flags) => super::plan::run(agent, &flags),
         Sim::Epidemic(flags) => epidemic::run(&flags),
         Sim::Rumor(flags) => rumor::run(&flags),
         Sim::Sweep(flags) => sweep::run(&flags),

@@ -144,7 +144,7 @@ fn summary(totals: &OriginTotals) -> String {
 /// The part of the index before this heading lists the benchmarks, and stays as it is.
 const EXPERIMENTS: &str = "## Experiments in the simulator";
 const RELEASE: &str = concat!("Tidings ", env!("CARGO_PKG_VERSION"));
-/// The cells of a page that has no totals by origin, such as one from an earlier release.
+/// The cells of a page that has no totals by origin.
 const NOT_COUNTED: &str = "not counted | not counted";
 const ABOUT_ORIGINS: &str = "Each row names the origin of its expected value. Most expected values \
     are this project's own: results of its earlier simulators, its formulas, or targets that it \

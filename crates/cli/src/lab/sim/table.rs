@@ -25,9 +25,6 @@ pub(super) struct OutputFlags {
     /// Write the charts to this directory, which is created if necessary.
     #[arg(long, value_name = "DIR")]
     charts: Option<PathBuf>,
-    /// Deprecated: this is the default.
-    #[arg(long = "no-charts", hide = true, conflicts_with = "charts")]
-    _no_charts: bool,
     /// Also print each measurement with its check and its method, as after a failed check.
     #[arg(long)]
     details: bool,

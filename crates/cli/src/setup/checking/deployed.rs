@@ -11,7 +11,7 @@ use tidings_server::outbound::dial;
 use super::unloaded_files;
 use crate::client::Client;
 use crate::plain;
-use crate::setup::asking::{ask_each, get, is_before_0_7, statuses};
+use crate::setup::asking::{ask_each, get, statuses};
 use crate::setup::folder::{Folder, KEYRING, OPERATOR_TOKEN, TOKENS, USERS, quoted};
 use crate::setup::inventory::{Host, Inventory};
 use crate::setup::settings::{HTTPS, Wanted, https_address};
@@ -48,7 +48,7 @@ impl Findings {
 
         for (host, answer) in statuses(folder, &live, OPERATOR_TOKEN).await? {
             match answer {
-                Ok(status) if status.files.is_empty() => findings.add_hidden(host, &status),
+                Ok(status) if status.files.is_empty() => findings.add_hidden(host),
                 Ok(status) => findings.outdated.extend(fault_of(folder, &history, host, &status)?),
                 Err(failure) => findings.add_silent(inventory, host, &failure),
             }
@@ -69,15 +69,11 @@ impl Findings {
         Err(Failure::Failed(plain(&faults.join("; "))))
     }
 
-    fn add_hidden(&mut self, Host { name, .. }: &Host, status: &Status) {
-        if is_before_0_7(&status.version) {
-            self.warnings.push(format!("{name} cannot be checked until you upgrade it"));
-        } else {
-            self.silent.push(format!(
-                "{name} shows its files only to a management token: give {OPERATOR_TOKEN} the \
+    fn add_hidden(&mut self, Host { name, .. }: &Host) {
+        self.silent.push(format!(
+            "{name} shows its files only to a management token: give {OPERATOR_TOKEN} the \
                  policy global-management, or run `deploy {name}`"
-            ));
-        }
+        ));
     }
 
     fn add_silent(&mut self, inventory: &Inventory, host: &Host, failure: &Failure) {
@@ -146,8 +142,8 @@ fn fault_of(
         )));
     }
 
-    // Agents before 0.7 report no step, and their folders have none until they are applied.
-    let has_steps = folder.has(HISTORY_FILE) && !is_before_0_7(&status.version);
+    // A folder from before 0.7 has no steps until it is applied.
+    let has_steps = folder.has(HISTORY_FILE);
     let step = status.files.get(HISTORY).map(String::as_str);
     // A refused deployment can leave a host with the latest step, but with its old secrets.
     let unloaded = unloaded_files(folder, host, &status.files, |secret| COMPARED.contains(&secret));

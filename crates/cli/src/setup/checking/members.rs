@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use hyper::body::Bytes;
-use hyper::{Method, StatusCode};
 use tidings_proto::base::sorting::ColdSort;
 use tidings_server::api::members::Member;
 use tidings_server::api::security::KeyStatus;
@@ -14,13 +12,13 @@ use tidings_server::failure::Failure;
 
 use super::Check;
 use crate::client::Client;
+use crate::counted;
 use crate::setup::asking::{first_ready, get, voters};
 use crate::setup::folder::{KEYRING, TLS_CA, enrol_token};
 use crate::setup::host::{common_tokens, watch_line};
 use crate::setup::inventory::{Inventory, SecretsFrom};
 use crate::setup::obstacle::{Obstacle, Remedy};
 use crate::setup::state::{Secret, Step};
-use crate::{counted, read_json};
 
 impl Check<'_> {
     pub(super) async fn ask_cluster(self, patience: Duration) -> Result<Vec<Obstacle>, Failure> {
@@ -75,10 +73,12 @@ impl Check<'_> {
             return Ok(found);
         }
 
-        for (name, held) in enrolled(agent, signatures).await? {
+        let enrolled: BTreeMap<String, Option<Fingerprints>> =
+            get(&agent.patient(), "/v1/tidings/enrolled").await?;
+        for (name, held) in enrolled {
             let group = self.group_of(&name);
             let Some(held) = held else {
-                let what = "does not say what it holds, or a release before 0.6 is involved";
+                let what = "does not say what it holds";
                 found.push(Obstacle::at(&name, what, Remedy::Update));
                 continue;
             };
@@ -234,23 +234,6 @@ struct Wanted {
     what: &'static str,
     key: &'static str,
     fingerprint: String,
-}
-
-/// What each live enrolled host has loaded, if it says so.
-async fn enrolled(
-    agent: &Client,
-    signatures: &Signatures,
-) -> Result<BTreeMap<String, Option<Fingerprints>>, Failure> {
-    let answer = agent.patient().answer(Method::GET, "/v1/tidings/enrolled", Bytes::new()).await?;
-    if answer.status != StatusCode::NOT_FOUND {
-        return read_json(&answer.into_body()?);
-    }
-
-    // A voter of release 0.5 cannot ask them.
-    let all = signatures.members.iter().flatten().map(|signer| &signer.certificate);
-    let issued =
-        all.filter(|held| signatures.issuers.iter().any(|issuer| issuer.id == held.authority));
-    Ok(issued.map(|held| (held.name.clone(), None)).collect())
 }
 
 const PAUSE: Duration = Duration::from_millis(500);

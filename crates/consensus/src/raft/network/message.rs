@@ -70,8 +70,7 @@ pub(super) enum Reply {
         granted: bool,
         last: Option<EntryId>,
     },
-    /// The receiver has another history than the sender, so some disks were rolled back. Releases up
-    /// to 0.3 take this for no reply.
+    /// The receiver has another history than the sender, so some disks were rolled back.
     Diverged,
     /// The answer to a heartbeat while the disk is busy. It confirms the vote, and no entry.
     Flushing {

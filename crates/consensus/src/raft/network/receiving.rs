@@ -114,7 +114,6 @@ impl Inbox {
             false => after_flush.await?,
         };
 
-        // An older leader does not say whether it has a majority.
         if let Some(committed) = committed.filter(|_| has_majority.0 != Some(false))
             && matches!(reply, Reply::Accepted | Reply::Flushing { .. })
         {

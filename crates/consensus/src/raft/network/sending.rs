@@ -418,7 +418,7 @@ const PATIENCE: u32 = 20;
 const OUTAGE_MAX: u32 = 600;
 /// The further heartbeats that the installation of a small snapshot may take.
 const INSTALLING: usize = 30;
-/// The slowest disk for which deadlines leave time, or network to an older follower.
+/// The slowest disk for which deadlines leave time.
 const BYTES_PER_HEARTBEAT_MIN: usize = 32 * 1024;
 /// The entries that a follower compares before a leader builds on its log.
 const OVERLAP: u64 = 8;

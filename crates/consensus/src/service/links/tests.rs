@@ -24,8 +24,6 @@ struct Peer {
     calls: AtomicUsize,
     /// Each call that is being answered holds a clone.
     answering: Arc<()>,
-    /// The caller does not say that it keeps lists, like one of release 0.5.
-    has_old_caller: AtomicBool,
     /// In both directions.
     bytes: AtomicUsize,
     /// Answers reads.
@@ -57,12 +55,6 @@ impl Sender for Out {
             sleep(Duration::from_millis(1)).await;
             for message in messages.iter().filter(|_| !self.1.is_cut_off.load(SeqCst)) {
                 assert!(message.len() <= MESSAGE_BYTES_MAX);
-                if self.1.has_old_caller.load(SeqCst) {
-                    if *message == Kind::Ping.head(KEEPS_LISTS) {
-                        continue;
-                    }
-                    assert!(message[0] <= Kind::LastPart as u8, "it cannot read this frame");
-                }
                 self.1.bytes.fetch_add(message.len(), SeqCst);
                 self.0.send(message.clone()).map_err(io::Error::other)?;
             }

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use tidings::store::Restored;
 use tidings_server::api::snapshot::Outcome;
 use tidings_server::api::store::NEXT;
-use tidings_server::backup::store::{BLOCK_BYTES_MAX, Format, Item, Reader, Writer};
+use tidings_server::backup::store::{BLOCK_BYTES_MAX, Item, Reader, Writer};
 use tidings_server::os;
 use tidings_store::io::{Command, Entry, Error, Level, Lifetime, Page, Reply};
 use tidings_store::key::Key;
@@ -39,7 +39,7 @@ pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Re
     query.allow_only(&["from"])?;
     let (mut from, store) = (start_of_part(&query, &format!("the header {NEXT}"))?, store(&app)?);
     let ring = ring(&app)?;
-    let mut part = Writer::new(Vec::new(), Format::Second).map_err(ApiError::internal)?;
+    let mut part = Writer::new(Vec::new()).map_err(ApiError::internal)?;
     let (began, mut bytes) = (Instant::now(), 0);
     loop {
         let scan = Command::Scan { from, limit: PAGE_KEYS, level: Level::default() };

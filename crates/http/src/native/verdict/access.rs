@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tidings::acl::announced;
 use tidings::errors::Stopped;
-use tidings::signatures::growth::{Fullness, SizeLimit, listed_bytes};
+use tidings::signatures::growth::listed_bytes;
 use tidings_server::acl::KEYSPACE;
 use tidings_server::os;
 use tidings_server::verdict::facts::Access;
@@ -37,7 +37,7 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
         lacks_acl: acl.is_some_and(|it| !it.has_copy) && app.about.started.elapsed() > FIRST_SYNC,
         acl_unreadable: acl.map_or(0, |it| it.unreadable),
         acl_duplicates: acl.map_or(0, |it| it.duplicates),
-        revocations: revocations(app).await?,
+        revocation_bytes: revocations(app).await?,
         renewal_fault: app.enrolment.trouble(),
         issuer_obstacle: app.enrolment.obstacle(&app.node).await,
         has_exposed_tokens: app.enrolment.issuing().is_some_and(|of| of.has_exposed_tokens),
@@ -49,12 +49,11 @@ pub(super) async fn gaps(app: &App) -> Result<Gaps, Stopped> {
     app.node.query(|view, _| Gaps::among(|| announced(view))).await
 }
 
-async fn revocations(app: &App) -> Result<Fullness, Stopped> {
+async fn revocations(app: &App) -> Result<u64, Stopped> {
     if !app.about.signs {
-        return Ok(Fullness::default());
+        return Ok(0);
     }
 
     let verifier = app.node.query(|view, _| view.verifier().cloned()).await?;
-    let limit = SizeLimit::of_protocol(app.node.members().protocol());
-    Ok(Fullness { bytes: verifier.as_deref().map_or(0, listed_bytes), limit })
+    Ok(verifier.as_deref().map_or(0, listed_bytes))
 }

@@ -56,7 +56,7 @@ async fn last_way(
     for gateway in others {
         match unreachable_at(node, gateway).await {
             Some(missed) => sites.retain(|site| missed.contains(site)),
-            // An earlier release announces only that it misses some site, so that can be any.
+            // It gives no answer, and announces only that it misses some site. That can be any.
             None if troubled.contains(*gateway) => {}
             None => sites.clear(),
         }

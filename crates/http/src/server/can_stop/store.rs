@@ -83,8 +83,6 @@ fn trouble(ring: &Ring, report: &Result<Report, Refusal>) -> Option<String> {
         (condition.is_some_and(|it| it.room.is_low), "has a nearly full disk"),
         (!report.is_loaded || !report.is_warm, "is still starting"),
         (report.epoch != ring.epoch, "follows an earlier ring"),
-        // An earlier release does not say which partitions it lacks.
-        (condition.is_none() && report.to_copy > 0, "is still copying"),
     ];
     all.into_iter().find(|(applies, _)| *applies).map(|(_, why)| why.to_owned())
 }
@@ -126,7 +124,6 @@ mod tests {
         check("512 ", "starting", &|it| it.is_warm = false);
         check("512 ", "starting", &|it| it.is_loaded = false);
         check("512 ", "earlier ring", &|it| it.epoch = 0);
-        check("512 ", "copying", &|it| it.to_copy = 1);
         let (room, lacking) =
             (Room { is_low: true, ..Room::default() }, Partition::all().take(1).collect());
         for (count, why, condition) in [

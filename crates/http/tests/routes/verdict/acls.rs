@@ -6,7 +6,7 @@ use crate::support::block_on;
 #[test]
 fn an_agent_that_ignores_or_relaxes_the_policy_is_named_by_all() {
     let off = Agent::start("off", &["--acl-default-policy", "off"]);
-    // Like an agent of an earlier release, a program announces nothing.
+    // A program announces nothing.
     let _program = block_on(off.network().node("program").start()).unwrap();
     // This is what an agent of 0.8 announces if it lacks the setting.
     let old = off.network().node("forgotten").acl_tag("unset".to_owned());

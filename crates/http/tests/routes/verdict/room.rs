@@ -88,20 +88,13 @@ fn low_memory_is_a_warning_whether_keys_take_it_or_something_else() {
 
 #[test]
 fn the_problems_of_a_member_with_full_tags_show_at_the_others() {
-    for protocol in [5, 4] {
-        let a = Agent::start("a", &[]);
-        let b = Agent::start("b", &["--join", &a.gossip]);
-        let mut config = tidings::Config::local();
-        config.limits.protocol = protocol;
-        let third = a.network().node("c").config(config).join([a.gossip.clone()]);
-        let _third = block_on(third.start()).unwrap();
-        sleep(Duration::from_secs(5));
-        assert!(b.sees("c", "alive"));
-        fill_tags(&b);
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    b.wait_until_ready();
+    fill_tags(&b);
 
-        b.app().restart.facts.send_modify(|facts| facts.refusal = Some("a comma".into()));
-        within(10, &a, |all| all["cluster"].to_string().contains("a comma").then_some(()));
-    }
+    b.app().restart.facts.send_modify(|facts| facts.refusal = Some("a comma".into()));
+    within(10, &a, |all| all["cluster"].to_string().contains("a comma").then_some(()));
 }
 
 #[test]

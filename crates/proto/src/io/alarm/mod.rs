@@ -188,7 +188,7 @@ pub enum Alarm {
         /// Why it failed.
         reason: Arc<str>,
     },
-    /// A node was not admitted, because its release cannot read some entries of this cluster.
+    /// A node was not admitted, because its version of the protocol is too old.
     OlderRelease {
         /// The address of the node.
         from: SocketAddr,

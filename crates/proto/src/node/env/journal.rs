@@ -35,8 +35,6 @@ pub(crate) struct Journal {
     /// For each member on disk, the hash of what a later start needs of its record.
     stored_members: BTreeMap<NodeId, u64>,
     pub unsaved: Unsaved,
-    /// Whether the disk is marked as one that older releases must not open.
-    pub is_extended: bool,
     /// The pairs that could not be read at the start.
     pub unreadable: usize,
 }
@@ -54,7 +52,6 @@ impl Journal {
             member_changes: BTreeMap::new(),
             stored_members: members.map(|facts| (facts.id, lasting_hash(facts))).collect(),
             unsaved: Unsaved::default(),
-            is_extended: recovered.is_extended,
             unreadable: recovered.unreadable,
         }
     }

@@ -12,7 +12,6 @@ use crate::dissemination::link::Parcel;
 use crate::dissemination::queue::{Encoded, Topic};
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::MemberRange;
-use crate::membership::facts::CHANGES_IN_TREE_SINCE;
 use crate::membership::table::Slot;
 
 impl GossipCx<'_> {
@@ -60,17 +59,11 @@ impl GossipCx<'_> {
     }
 
     fn is_calm(&self) -> bool {
-        let understands = |&slot: &Slot| self.table.facts(slot).protocol >= CHANGES_IN_TREE_SINCE;
         // While many members change, the lists from which the nodes compute the tree are wrong.
         let is_changing = self.members.sees_outage() || self.surges();
         // Only a sync repairs what a relay has acknowledged just before its death.
         let is_repaired = self.env.config.anti_entropy;
 
-        !is_changing
-            && is_repaired
-            && uses_tree(self.env, self.table)
-            && self.can_forward(0)
-            && self.env.config.limits.protocol >= CHANGES_IN_TREE_SINCE
-            && self.table.live().iter().all(understands)
+        !is_changing && is_repaired && uses_tree(self.env) && self.can_forward(0)
     }
 }

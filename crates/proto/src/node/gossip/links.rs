@@ -14,7 +14,6 @@ use crate::dissemination::packing::Packing;
 use crate::dissemination::retry_budget::RetryBudget;
 use crate::dissemination::tree::{Branch, MemberRange, Order, TreeAck};
 use crate::limits::{LINK_BYTES_MAX, LINK_URGENT_MAX, RELAY_BYTES_MAX};
-use crate::membership::facts::BATCHES_SINCE;
 use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::{BytesFor, Env};
@@ -234,7 +233,7 @@ impl GossipCx<'_> {
             links.remove(slot, &mut left);
             return self.take_back(left);
         };
-        child.link.set_packing(packing_for(slot, self.table, self.env));
+        child.link.set_packing(packing_of(self.env));
         let (mut start, state) = (None, self.state);
         let is_outdated = |parcel: &Parcel| state.is_outdated(&parcel.frame, self.env);
         // Somebody may have invented this member to direct traffic at its address.
@@ -284,13 +283,6 @@ impl GossipCx<'_> {
     }
 }
 
-/// Each relay packs anew, so only the two ends of a link need to know batches.
-fn packing_for(member: Slot, table: &Table, env: &Env) -> Packing {
-    if [ME, member].iter().any(|&slot| table.facts(slot).protocol < BATCHES_SINCE) {
-        Packing::Plain
-    } else if env.config.compression {
-        Packing::Compressed
-    } else {
-        Packing::Shared
-    }
+fn packing_of(env: &Env) -> Packing {
+    if env.config.compression { Packing::Compressed } else { Packing::Shared }
 }

@@ -5,14 +5,12 @@
 //! | `relay`, `links` | sends keys, events and tags along the tree |
 //! | `changes` | sends joins and reports of closed ports along it too |
 //! | `epidemic` | gossips the other updates, in rounds and piggybacked on probes |
-//! | `older` | serves the tree for events of earlier releases |
 //! | `admission`, `rates`, `pace` | limits what peers may send; the byte budget |
 
 pub(crate) mod admission;
 mod changes;
 mod epidemic;
 mod links;
-mod older;
 pub(crate) mod pace;
 pub(crate) mod rates;
 pub(crate) mod relay;
@@ -35,8 +33,7 @@ use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::Order;
 use crate::io::{Output, Path, RequestId, Stats};
 use crate::limits::{FORWARDED_MAX, MEMBERS_MAX, RELAY_BYTES_MAX, REQUESTS_MAX};
-use crate::membership::facts::COMPRESSION_SINCE;
-use crate::membership::table::{ME, Slot, Table};
+use crate::membership::table::{Slot, Table};
 use crate::node::env::BytesFor;
 use crate::node::env::Env;
 use crate::node::env::Source;
@@ -257,13 +254,9 @@ impl<'a> GossipCx<'a> {
         Some(id)
     }
 
-    /// Compresses the message of a stream that starts at `start`, if the peer can read that.
+    /// Compresses the message of a stream that starts at `start`, if the peer is a member.
     pub(crate) fn compress_for(&mut self, peer: NodeId, start: usize) {
-        let supports = |slot: Slot| self.table.facts(slot).protocol >= COMPRESSION_SINCE;
-        if self.env.config.compression
-            && supports(ME)
-            && self.table.find(peer).is_some_and(supports)
-        {
+        if self.env.config.compression && self.table.find(peer).is_some() {
             compress_frames(&mut self.env.out.bytes, start + packet::HEADER_BYTES);
         }
     }

@@ -21,8 +21,7 @@ use crate::dissemination::tree::{MemberRange, TreeAck};
 use crate::flow::budget::Traffic;
 use crate::flow::transmit_limit;
 use crate::limits::RELAY_BYTES_MAX;
-use crate::membership::facts::TREE_SINCE;
-use crate::membership::table::{ME, Slot, Table};
+use crate::membership::table::{ME, Slot};
 use crate::node::env::{BytesFor, Env, Source};
 use crate::wire::frame::{Frames, kind};
 
@@ -144,19 +143,16 @@ impl Gossip {
     }
 }
 
-/// Whether the settings and the members allow the tree.
-pub(crate) fn uses_tree(env: &Env, table: &Table) -> bool {
-    let is_older = |&slot: &Slot| table.is_live(slot) && table.facts(slot).protocol < TREE_SINCE;
-    env.config.broadcast == Broadcast::Tree
-        && env.config.gossip
-        && !table.older().iter().any(is_older)
+/// Whether the settings allow the tree.
+pub(crate) fn uses_tree(env: &Env) -> bool {
+    env.config.broadcast == Broadcast::Tree && env.config.gossip
 }
 
 impl GossipCx<'_> {
     /// Sends an update of this node to all members, along the tree if possible.
     pub(crate) fn publish(&mut self, topic: Topic, key: u64) {
         let (now, relay) = (self.env.now.mono, &mut self.gossip.relay);
-        if self.table.live().is_empty() || !uses_tree(self.env, self.table) {
+        if self.table.live().is_empty() || !uses_tree(self.env) {
             return self.broadcast(topic, key, Provenance::here(now));
         }
         let own = OwnUpdate { written: now, readers: Vec::new() };
@@ -184,7 +180,7 @@ impl GossipCx<'_> {
     /// Whether to gossip an update that is new here. If a repair has brought a recent one, the tree may
     /// only be late, and still deliver it to the others.
     pub(crate) fn may_pass_on(&mut self, via: Source, written: Hlc) -> bool {
-        if !uses_tree(self.env, self.table) {
+        if !uses_tree(self.env) {
             return true;
         }
 
@@ -276,7 +272,6 @@ impl GossipCx<'_> {
     fn send_own_updates(&mut self) {
         self.gossip.relay.own_at = self.env.now.mono + self.env.requested.batch;
 
-        // The lanes share one rate limit, because members before 0.6 count them together.
         Urgency::ALL.into_iter().for_each(|urgency| self.send_lane(urgency));
     }
 

@@ -9,7 +9,7 @@ use crate::node::swim::joiners::JoinAnswer;
 use crate::wire::codec::{Decoded, Reader};
 use crate::wire::frame::{kind, put_frame};
 
-/// What a search adds to its requests. Join commands and earlier releases always get the list.
+/// What a search adds to its requests. A join command always gets the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JoinTerms {
     pub wanted: WantedAnswer,
@@ -18,7 +18,7 @@ pub(crate) struct JoinTerms {
 
 const WANTS_LIST: u8 = 1;
 const IS_SYNCED: u8 = 2;
-/// In `STILL_JOINING`, which earlier releases leave empty.
+/// A mark in `STILL_JOINING`, which only release 0.8 reads.
 const CALLS_BACK: u8 = 1;
 
 impl JoinTerms {

@@ -331,9 +331,6 @@ impl LifecycleCx<'_> {
 
         // Only the first page says whether its sender has joined.
         let still_joining = Frames::new(body).flatten().find(|it| it.0 == kind::STILL_JOINING);
-        if still_joining.is_some_and(|(_, flags)| flags.is_empty()) {
-            self.tell_search(|plan| plan.on_earlier_release(peer.addr));
-        }
         let (cursor, state) = match page {
             JoinPage::First if still_joining.is_some() => (0, PeerState::Searching),
             JoinPage::First => (0, PeerState::Synced),

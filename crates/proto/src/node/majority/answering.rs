@@ -6,7 +6,6 @@ use super::MajorityCx;
 use super::keeper::is_register_stored;
 use crate::base::id::NodeId;
 use crate::membership::call::{Call, Request, RollAnswer};
-use crate::membership::facts::ROLL_SINCE;
 use crate::membership::record::Standing;
 use crate::membership::roll::Roll;
 use crate::membership::table::ME;
@@ -60,7 +59,7 @@ impl MajorityCx<'_> {
     pub(crate) fn on_roll_response(&mut self, body: &[u8], sender: NodeId) -> Decoded<()> {
         for frame in Frames::new(body) {
             match frame? {
-                (kind::ROLL, body) if self.swim.me().protocol >= ROLL_SINCE => {
+                (kind::ROLL, body) => {
                     self.on_roll(Roll::read(&mut Reader::new(body))?);
                 }
                 (kind::ROLL_ANSWER, body) => {
@@ -79,7 +78,7 @@ impl MajorityCx<'_> {
         match request {
             Request::Prepare(ballot) => votes.promise(*ballot),
             Request::Accept(proposal) => votes.accept(proposal),
-            Request::Count | Request::Chosen | Request::Counted(_) => {}
+            Request::Count | Request::Chosen => {}
         }
         if *votes != before {
             self.majority.keeper.store(self.env);
@@ -108,7 +107,7 @@ impl MajorityCx<'_> {
         // Where those who hear of a leave stop counting the node, it must not count elsewhere.
         let is_released =
             self.swim.table().standing(ME) != Standing::Alive && !self.majority.keeper.is_exact();
-        if self.swim.me().protocol < ROLL_SINCE || is_released {
+        if is_released {
             return false;
         }
 

@@ -2,7 +2,6 @@
 
 use super::keeper::{RollKeeper, Upkeep};
 use crate::base::time::Time;
-use crate::membership::facts::{CONFIRMATIONS_SINCE, ROLL_SINCE};
 use crate::membership::record::Standing;
 use crate::membership::roll::Roll;
 use crate::membership::table::{ME, Slot, Table};
@@ -34,10 +33,6 @@ pub(super) struct Attendance {
     pub newcomers: usize,
     /// How many members would call the roll before this node.
     pub rank: usize,
-    /// Some live member runs a release without the roll.
-    pub has_older: bool,
-    /// Some live member runs a release without confirmations.
-    pub has_unconfirming: bool,
 }
 
 /// The members that count.
@@ -122,17 +117,13 @@ impl RollKeeper {
             Time::NEVER if !swim.has_notices() => self.attendance,
             _ => self.take_attendance(swim),
         };
-        if self.relies_on(&attendance) {
-            attendance.has_majority()
-        } else {
-            swim.outnumbers_absent()
-        }
+        if self.has_roll() { attendance.has_majority() } else { swim.outnumbers_absent() }
     }
 
     pub(super) fn majority(&self, swim: &Swim) -> Majority {
         let table = swim.table();
         let attendance = self.take_attendance(swim);
-        if !self.relies_on(&attendance) {
+        if !self.has_roll() {
             return Majority {
                 is_held: swim.outnumbers_absent(),
                 counted: table.size() + swim.absent().count(),
@@ -149,16 +140,15 @@ impl RollKeeper {
         }
     }
 
-    /// Whether the roll decides who counts. Before there is one, and while a member runs a release
-    /// without it, every member counts that has not left.
+    /// Whether the roll decides who counts. Before there is one, every member counts that has not left.
     pub(super) fn has_roll(&self) -> bool {
-        self.relies_on(&self.attendance)
+        self.roll().exists()
     }
 
-    /// Whether a lost member that the roll lacks was removed by a side that has continued. Earlier
-    /// releases remove members on any side, and without a majority the roll lacks newcomers too.
+    /// Whether a lost member that the roll lacks was removed by a side that has continued. Without
+    /// a majority, the roll lacks newcomers too.
     pub(super) fn is_kept_by_owners(&self) -> bool {
-        self.has_roll() && self.attendance.has_majority() && !self.attendance.has_unconfirming
+        self.has_roll() && self.attendance.has_majority()
     }
 
     pub(super) fn take_attendance(&self, swim: &Swim) -> Attendance {
@@ -192,10 +182,7 @@ impl RollKeeper {
         };
         let own_turn = turn(ME);
         for slot in table.live().iter().copied().chain([ME]) {
-            attendance.has_unconfirming |= table.facts(slot).protocol < CONFIRMATIONS_SINCE;
-            if table.facts(slot).protocol < ROLL_SINCE {
-                attendance.has_older = true;
-            } else if table.standing(slot) == Standing::Alive {
+            if table.standing(slot) == Standing::Alive {
                 let (is_new, member) = turn(slot);
                 let is_earlier = (is_new, member) < own_turn && !table.is_suspect(slot);
                 attendance.newcomers += usize::from(is_new);
@@ -226,8 +213,6 @@ impl RollKeeper {
 
         let is_live = table.is_live(slot);
         match table.standing(slot) {
-            // A member that has gone back to an older release answers no call.
-            _ if is_live && table.facts(slot).protocol < ROLL_SINCE => Presence::Released,
             _ if slot == ME => Presence::Present,
             Standing::Leaving | Standing::Left if !self.is_exact() => Presence::Released,
             Standing::Leaving if is_live => Presence::Leaving,
@@ -236,10 +221,6 @@ impl RollKeeper {
             _ if table.is_unconfirmed(slot) => Presence::Unconfirmed,
             _ => Presence::Missing,
         }
-    }
-
-    fn relies_on(&self, attendance: &Attendance) -> bool {
-        self.roll().exists() && !attendance.has_older
     }
 }
 

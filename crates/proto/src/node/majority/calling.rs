@@ -18,7 +18,6 @@ use crate::base::time::Time;
 use crate::detection::reach::{Batch, Carrier};
 use crate::limits::ROLL_CHANGE_MAX;
 use crate::membership::call::{Call, Request, RollAnswer};
-use crate::membership::facts::{CONFIRMATIONS_SINCE, ROLL_SINCE};
 use crate::membership::record::Standing;
 use crate::membership::roll::{Ballot, Change, Proposal, Roll};
 use crate::membership::table::{ME, Slot};
@@ -212,14 +211,8 @@ impl MajorityCx<'_> {
     fn begin_round(&mut self, request: Request) {
         self.vote(&request);
 
-        // Only earlier releases are told of a count. They rely on that alone, so a suspect, which
-        // may hear this node and yet be unable to reach it, must not be told.
         let table = self.swim.table();
-        let is_asked = |&slot: &Slot| match (&request, table.facts(slot).protocol) {
-            (_, protocol) if protocol < ROLL_SINCE => false,
-            (Request::Counted(_), CONFIRMATIONS_SINCE..) => false,
-            _ => !(request.is_result() && table.is_suspect(slot)),
-        };
+        let is_asked = |&slot: &Slot| !(request.is_result() && table.is_suspect(slot));
         let asked = self.swim.live_at_distinct_addresses().into_iter().chain([ME]).filter(is_asked);
         let members = Vec::from_iter(asked.map(|slot| (table.id(slot), self.part_of(slot))));
 
@@ -247,10 +240,7 @@ impl MajorityCx<'_> {
         let room = self.swim.room(Batch::RollCall, carrier, self.env);
         let batch = round.take_batch(room, &self.env.config, now);
 
-        let mut call = round.call.clone();
-        if let Request::Counted(age) = &mut call.request {
-            *age += now.since(round.began);
-        }
+        let call = round.call.clone();
         for member in batch {
             let is_peer = |&slot: &Slot| slot != ME && self.swim.table().is_live(slot);
             if let Some(slot) = self.swim.table().find(member).filter(is_peer) {
@@ -313,8 +303,6 @@ impl MajorityCx<'_> {
             Request::Count => {
                 if !self.confirm_by(&round) {
                     self.settle_proposal();
-                } else if self.majority.keeper.attendance.has_unconfirming {
-                    self.begin_round(Request::Counted(self.env.now.mono.since(round.began)));
                 }
             }
             Request::Prepare(ballot) => {
@@ -328,7 +316,7 @@ impl MajorityCx<'_> {
                 self.begin_round(Request::Accept(Proposal { ballot, change }));
             }
             Request::Accept(proposal) => self.announce_roll(roll.changed(&proposal.change)),
-            Request::Chosen | Request::Counted(_) => self.plan_calls(),
+            Request::Chosen => self.plan_calls(),
         }
     }
 
@@ -419,9 +407,9 @@ impl MajorityCx<'_> {
 
         let attendance = &self.majority.keeper.attendance;
         if self.majority.keeper.roll().exists() {
-            return attendance.has_majority() && self.swim.me().protocol >= ROLL_SINCE;
+            return attendance.has_majority();
         }
-        attendance.newcomers > 1 && !attendance.has_older && self.swim.outnumbers_absent()
+        attendance.newcomers > 1 && self.swim.outnumbers_absent()
     }
 
     fn presence(&self, member: u64) -> Presence {

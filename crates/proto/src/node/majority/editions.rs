@@ -29,7 +29,7 @@ impl MajorityCx<'_> {
         let keeper = &mut self.majority.keeper;
         let ours = keeper.roll();
         if edition == ours.edition() || edition.number == 0 {
-            // An earlier release has passed the roll on, or stored it, without its origin.
+            // Release 0.5 has stored the roll without its origin.
             if edition.number > 0 && origin > ours.origin() {
                 keeper.register.roll = ours.clone().with_origin(origin);
                 keeper.store(self.env);
@@ -120,7 +120,7 @@ fn succession(
             let their_claim = (Some(support(theirs)?), their_origin);
             (their_claim > (support(ours), our_origin)).then_some(Succession::OtherOrigin)
         }
-        // A roll that an earlier release has begun has no origin, so its members have to tell.
+        // A roll that release 0.5 has begun has no origin, so only its members can show that.
         None if theirs.members().iter().any(|&member| ours.contains(member)) => by_edition,
         None => {
             let claim = |roll: &Roll| (support(roll).is_some(), roll.edition());

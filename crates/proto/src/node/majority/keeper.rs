@@ -8,7 +8,7 @@ use super::answering::Owed;
 use super::attendance::Attendance;
 use crate::base::time::Time;
 use crate::config::{Config, SplitPolicy};
-use crate::membership::facts::{Facts, ROLL_SINCE};
+use crate::membership::facts::Facts;
 use crate::membership::record::Standing;
 use crate::membership::roll::{Edition, Register, Roll, Votes};
 use crate::node::env::Env;
@@ -140,10 +140,6 @@ impl RollKeeper {
                 self.released.remove(&member);
                 self.note_change(now);
             }
-        }
-
-        if facts.protocol < ROLL_SINCE || self.attendance.has_older {
-            self.review_soon(now);
         }
     }
 

@@ -111,7 +111,7 @@ impl Majorities {
         let keeper = &self.keeper;
         let remains = |&slot: &Slot| swim.table().standing(slot) == Standing::Alive;
         let may_count = self.has_vote(swim) || keeper.is_exact() && keeper.is_candidate;
-        may_count && !keeper.attendance.has_older && swim.table().live().iter().any(remains)
+        may_count && swim.table().live().iter().any(remains)
     }
 
     /// Whether this node has returned with a vote. It is then no newcomer, even without any keys.

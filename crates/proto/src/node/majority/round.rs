@@ -109,7 +109,7 @@ impl RollRound {
         let agrees = match &self.call.request {
             Request::Prepare(ballot) => votes.promised == *ballot,
             Request::Accept(proposal) => votes.accepted.as_ref() == Some(proposal),
-            Request::Count | Request::Chosen | Request::Counted(_) => true,
+            Request::Count | Request::Chosen => true,
         };
         if !agrees || !self.silent.remove(&member) {
             return;
@@ -148,7 +148,7 @@ impl RollRound {
             Request::Prepare(ballot) | Request::Accept(Proposal { ballot, .. }) => {
                 votes.promised > *ballot
             }
-            Request::Count | Request::Chosen | Request::Counted(_) => false,
+            Request::Count | Request::Chosen => false,
         }
     }
 

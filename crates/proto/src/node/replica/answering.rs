@@ -61,12 +61,11 @@ impl ReplicaCx<'_> {
                 kind::VECTOR_REQUEST => self.put_vectors(body, sender, response)?,
                 kind::ESSENTIALS => {}
                 kind::DELTA_REQUEST if only_essentials => {
-                    *examined +=
-                        self.put_essentials(&DeltaRequest::decode(body)?, sender, response);
+                    *examined += self.put_essentials(&DeltaRequest::decode(body)?, response);
                 }
                 kind::DELTA_REQUEST => {
                     let request = DeltaRequest::decode(body)?;
-                    *examined += self.put_delta_page(&request, sender, in_sync, response);
+                    *examined += self.put_delta_page(&request, in_sync, response);
                     self.note_gap(sender, request.have);
                     self.leave_held_keys_to_syncs();
                 }
@@ -74,7 +73,7 @@ impl ReplicaCx<'_> {
                     *examined += self.serve_comparison(kind, body, sender, response)?;
                 }
                 kind::RANGES_REQUEST => {
-                    *examined += self.put_ranges(&RangesRequest::decode(body)?, sender, response);
+                    *examined += self.put_ranges(&RangesRequest::decode(body)?, response);
                 }
                 kind::EXCHANGE => exchange = Some(SymbolRequest::decode(body)?),
                 kind::ENTRY if exchange.is_some() => {
@@ -83,7 +82,7 @@ impl ReplicaCx<'_> {
                         None => self.env.stats.entry_checksum += 1,
                     }
                 }
-                kind::FETCH => self.put_fetched(&Advert::decode(body)?, sender, response),
+                kind::FETCH => self.put_fetched(&Advert::decode(body)?, response),
                 kind::TTL_REQUEST => self.put_ttls(body, response)?,
                 kind::EPOCH | kind::RESYNC => {} // `may_send_state` has read them
                 _ => self.env.stats.frame_unknown += 1,
@@ -206,7 +205,7 @@ impl ReplicaCx<'_> {
         }
         if let Some(slot) = self.replica.live.get(ours.entries.wrapping_sub(theirs.entries)) {
             self.env.stats.sync_entries_sent += 1;
-            return self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
+            return self.put_entry(&self.replica.store.kept(slot).entry, response);
         }
         let estimate = self.replica.estimate_from(&compare.hint);
         let symbols = match (&compare.hint, estimate) {
@@ -255,7 +254,7 @@ impl ReplicaCx<'_> {
             if asked.filter.may_hold(fingerprint, &self.env.key) {
                 examined += 1;
             } else {
-                self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
+                self.put_entry(&self.replica.store.kept(slot).entry, response);
                 self.env.stats.sync_entries_sent += 1;
             }
         }
@@ -264,10 +263,10 @@ impl ReplicaCx<'_> {
     }
 
     /// Tells a member that has missed a garbage collection which of its entries this node holds.
-    fn put_ranges(&mut self, request: &RangesRequest, sender: NodeId, out: &mut Vec<u8>) -> usize {
+    fn put_ranges(&mut self, request: &RangesRequest, out: &mut Vec<u8>) -> usize {
         let page = RangesPage::answering(request, &self.replica.store);
         RangesResponse { boot: self.env.boot, answers: page.answers }.put(out);
-        page.entries.iter().for_each(|entry| self.put_entry_for(sender, entry, out));
+        page.entries.iter().for_each(|entry| self.put_entry(entry, out));
 
         self.env.stats.sync_entries_sent += page.entries.len() as u64;
         page.examined
@@ -323,7 +322,7 @@ impl ReplicaCx<'_> {
             if response.len() >= PAGE_BYTES {
                 break;
             }
-            self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
+            self.put_entry(&self.replica.store.kept(slot).entry, response);
             sent.insert(slot);
         }
 
@@ -335,7 +334,7 @@ impl ReplicaCx<'_> {
             served += 1;
             for (_, slot) in self.replica.live.with_short(want) {
                 if sent.insert(slot) {
-                    self.put_entry_for(sender, &self.replica.store.kept(slot).entry, response);
+                    self.put_entry(&self.replica.store.kept(slot).entry, response);
                 }
             }
         }
@@ -349,7 +348,6 @@ impl ReplicaCx<'_> {
     fn put_delta_page(
         &mut self,
         request: &DeltaRequest,
-        sender: NodeId,
         in_sync: InSync,
         out: &mut Vec<u8>,
     ) -> usize {
@@ -372,14 +370,14 @@ impl ReplicaCx<'_> {
             cursor = kept.applied;
             if request.full || lacks(&request.have.entries, &kept.entry) {
                 let start = out.len();
-                self.put_entry_for(sender, &kept.entry, out);
+                self.put_entry(&kept.entry, out);
                 longest = longest.max(out.len() - start);
                 sent += 1;
             }
         }
         self.env.stats.sync_entries_sent += sent as u64;
         if closed {
-            for event in self.events_for(sender, &request.have.events) {
+            for event in self.events_for(&request.have.events) {
                 if out.len() - longest >= PAGE_BYTES {
                     closed = false;
                     break;
@@ -405,9 +403,13 @@ impl ReplicaCx<'_> {
         vectors
     }
 
-    fn put_fetched(&mut self, wanted: &Advert<'_>, sender: NodeId, out: &mut Vec<u8>) {
+    pub(super) fn put_entry(&self, entry: &Entry, out: &mut Vec<u8>) {
+        entry.put(out, &self.env.key, self.env.now.mono);
+    }
+
+    fn put_fetched(&mut self, wanted: &Advert<'_>, out: &mut Vec<u8>) {
         if let Some(kept) = self.replica.store.find(wanted.keyspace, wanted.key) {
-            self.put_entry_for(sender, &kept.entry, out);
+            self.put_entry(&kept.entry, out);
         }
     }
 }

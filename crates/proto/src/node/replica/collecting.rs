@@ -68,8 +68,6 @@ pub(crate) struct GarbageCollection {
     /// The earliest time of the next resync. It prevents endless resyncs when a limit rejects some
     /// entries.
     pub next_resync: Time,
-    /// The resyncs that have asked another member than an older one, since the last complete one.
-    pub(super) diverted_resyncs: u32,
     pub(super) departed: Departed,
     /// Writes that some member had not applied when the last pass was aborted, perhaps because it
     /// is full. The next pass lists each delete separately and leaves these out.
@@ -173,7 +171,6 @@ impl GarbageCollection {
             agreed_upto: None,
             rewrote: false,
             next_resync: Time::ZERO,
-            diverted_resyncs: 0,
             departed: Departed::default(),
             lacking: None,
         }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use crate::flow::SYNC_TIMEOUT;
 use crate::io::Conflict;
 use crate::limits::{CONFLICTS_MAX, SIGNED_PAGE_BYTES};
-use crate::membership::facts::ROLL_SINCE;
 use crate::membership::table::{ME, Slot};
 use crate::node::env::requests::{PendingRequest, RequestKind};
 use crate::node::replica::ReplicaCx;
@@ -111,10 +110,9 @@ impl ReplicaCx<'_> {
         }
     }
 
-    /// The other member that has accepted the losing write, if its release takes such news.
+    /// The other member that has accepted the losing write.
     fn writer_to_tell(&self, conflict: &Conflict) -> Option<Slot> {
-        let writer = self.swim.member_of(conflict.discarded.0.origin)?;
-        (writer != ME && self.swim.table().facts(writer).protocol >= ROLL_SINCE).then_some(writer)
+        self.swim.member_of(conflict.discarded.0.origin).filter(|&writer| writer != ME)
     }
 }
 

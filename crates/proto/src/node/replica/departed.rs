@@ -139,8 +139,7 @@ impl ReplicaCx<'_> {
     pub(super) fn plan_folds(&mut self) {
         let (store, start) = (&self.replica.store, self.replica.gc.departed.next_value);
         let crowded = &store.census().crowded;
-        let may =
-            self.majority.is_held(self.swim) && !self.swim.has_older_member(self.env.now.mono);
+        let may = self.majority.is_held(self.swim);
         let all_present = self.swim.absent().next().is_none();
         let (mut writers, mut values, mut kind) = (BTreeSet::new(), Vec::new(), (false, false));
         let (mut examined, mut next) = (0, start);

@@ -129,10 +129,10 @@ impl ReplicaCx<'_> {
         let entries = places.map(|place| (place, disk::entry_at(store, place)));
         let is_delete = |(_, entry): &(_, Option<&Entry>)| !entry.is_some_and(Entry::is_live);
         let values = entries.clone().filter(|it| !is_delete(it));
-        let (mut changes, mut bytes) = (vec![disk::format_change(self.env.journal.is_extended)], 0);
+        let (mut changes, mut bytes) = (Vec::new(), 0);
         for (place, entry) in entries.filter(is_delete).chain(values) {
             bytes += place.len() + entry.map_or(0, Entry::bytes) + ENTRY_HEAD_BYTES;
-            if bytes > REWRITTEN_BYTES && changes.len() > 1 {
+            if bytes > REWRITTEN_BYTES && !changes.is_empty() {
                 return changes;
             }
             let change = entry.map(|entry| disk::entry_change(entry, &self.env.key, self.env.now));
@@ -148,13 +148,12 @@ impl ReplicaCx<'_> {
 
     /// Notes the changes since the last call, for when the disk works again.
     fn postpone_changes(&mut self) {
-        let format = self.format_change();
         let (store, journal) = (&mut self.replica.store, &mut self.env.journal);
         let ((slots, origins), removed) = (store.take_dirty(), store.take_removed());
         let entries =
             slots.iter().filter_map(|&slot| Some(disk::entry_key(&store.get(slot)?.entry)));
         let places = entries.chain(removed).chain(origins.into_iter().map(disk::origin_key));
-        let others = std::mem::take(&mut journal.member_changes).into_iter().chain(format);
+        let others = std::mem::take(&mut journal.member_changes);
         places.map(|place| (place, None)).chain(others).for_each(|it| journal.unsaved.postpone(it));
     }
 
@@ -183,14 +182,11 @@ impl ReplicaCx<'_> {
             self.persist_changes();
         } else if self.replica.store.is_dirty() {
             writes.commit_at = writes.commit_at.min(now + COMMIT_DELAY);
-        } else {
-            self.persist_changes(); // the format may have changed
         }
     }
 
     fn persist_changes(&mut self) {
-        let mut changes = Vec::from_iter(self.format_change());
-        changes.extend(std::mem::take(&mut self.env.journal.member_changes));
+        let mut changes = Vec::from_iter(std::mem::take(&mut self.env.journal.member_changes));
         let (slots, origins) = self.replica.store.take_dirty();
         // Local writes reach the disk before the store, and must not be overwritten there.
         for place in self.replica.store.take_removed() {
@@ -208,20 +204,9 @@ impl ReplicaCx<'_> {
     }
 
     fn origin_change(&self, origin: NodeId) -> DiskChange {
-        let is_own = origin == self.env.writer || origin == self.env.id;
+        let is_own = origin == self.env.writer;
         let ahead = is_own.then(|| self.replica.writes.ahead(origin)).flatten();
         disk::own_origin_change(self.replica.store.vector(), origin, ahead)
-    }
-
-    /// Closes the directory to older releases once extended entries may appear. It opens again if an
-    /// older member joins before there are any.
-    pub(super) fn format_change(&mut self) -> Option<DiskChange> {
-        let was = self.env.journal.is_extended;
-        let is_extended = self.replica.store.census().extended > 0
-            || (was || self.swim.is_synced()) && !self.swim.has_older_member(self.env.now.mono)
-            || was && self.replica.writes.waiting().any(Entry::is_extended);
-        self.env.journal.is_extended = is_extended;
-        (is_extended != was).then(|| disk::format_change(is_extended))
     }
 }
 

@@ -15,11 +15,10 @@ use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, CommandId, Reply};
 use crate::limits::{
     EMITS_WAITING_BYTES_MAX, EVENT_NAME_BYTES_MAX, EVENT_ORIGINS_MAX, EVENT_PAYLOAD_BYTES_MAX,
-    REQUESTS_MAX, SMALL_EVENT_BYTES_MAX,
+    REQUESTS_MAX,
 };
-use crate::membership::facts::{EVENT_CHECKS_SINCE, LARGE_EVENTS_SINCE};
 use crate::membership::record::Standing;
-use crate::membership::table::{ME, Slot};
+use crate::membership::table::Slot;
 use crate::node::env::requests::{PendingRequest, RequestKind};
 use crate::node::env::{BytesFor, Source};
 use crate::node::replica::ReplicaCx;
@@ -132,7 +131,7 @@ impl ReplicaCx<'_> {
             let event = self.replica.emitter.waiting.pop_front().expect("it has a first one");
             self.replica.emitter.waiting_bytes -= event.bytes();
 
-            // An older member may have joined meanwhile.
+            // The disk may have failed meanwhile.
             match self.check_event(&event) {
                 Ok(()) => self.send_event(event),
                 Err(error) => self.env.reply(event.command, Err(error)),
@@ -153,9 +152,6 @@ impl ReplicaCx<'_> {
         };
         limit("name", event.name.len(), EVENT_NAME_BYTES_MAX)?;
         limit("payload", event.payload.len(), EVENT_PAYLOAD_BYTES_MAX)?;
-        if event.payload.len() > SMALL_EVENT_BYTES_MAX && !self.all_read_large_events() {
-            limit("payload", event.payload.len(), SMALL_EVENT_BYTES_MAX)?;
-        }
 
         if self.replica.events.is_full_for(self.env.id) {
             return Err(CommandError::Full { what: "senders of events", max: EVENT_ORIGINS_MAX });
@@ -176,13 +172,6 @@ impl ReplicaCx<'_> {
             self.check_backlog(Topic::Event)
         };
         room.inspect_err(|_| self.env.stats.overloaded += 1)
-    }
-
-    /// Failed members count, because they may return.
-    fn all_read_large_events(&self) -> bool {
-        let table = self.swim.table();
-        let mut members = table.live().iter().chain(table.lost()).chain(&[ME]);
-        members.all(|&slot| table.facts(slot).protocol >= LARGE_EVENTS_SINCE)
     }
 
     fn has_event_number(&self) -> bool {
@@ -242,70 +231,54 @@ impl ReplicaCx<'_> {
         let review = self.replica.emitter.audience.review(members, terms, now);
         self.env.stats.event_stragglers += review.newly_passed_over;
 
-        let mut checked = 0;
-        for check in review.checks {
-            if checked < REQUESTS_PER_INTERVAL && self.check_member(check, terms.patience) {
-                self.replica.emitter.audience.on_checked(check.member, now);
-                checked += 1;
-            }
+        for check in review.checks.into_iter().take(REQUESTS_PER_INTERVAL) {
+            self.check_member(check, terms.patience);
+            self.replica.emitter.audience.on_checked(check.member, now);
         }
     }
 
     fn audience_terms(&self) -> AudienceTerms {
         let config = &self.env.config;
         let live = self.swim.table().live();
-        let older = live.iter().filter(|&&slot| !self.reads_checks(slot)).count();
 
         // No member is to blame for the time that it takes to ask all the others.
-        let round = REQUEST_INTERVAL * (live.len() / REQUESTS_PER_INTERVAL) as u32
-            + config.tick * (older / STREAM_CHECKS_MAX) as u32;
+        let round = REQUEST_INTERVAL * (live.len() / REQUESTS_PER_INTERVAL) as u32;
         AudienceTerms {
             repair_after: self.swim.spread_time(config) + round,
             patience: PATIENCE_MIN.max(config.tick * PATIENCE_TICKS) + 3 * round,
         }
     }
 
-    fn reads_checks(&self, member: Slot) -> bool {
-        let table = self.swim.table();
-        table.facts(member).protocol.min(table.facts(ME).protocol) >= EVENT_CHECKS_SINCE
-    }
-
-    /// Returns whether the member was asked.
-    fn check_member(&mut self, check: DueCheck, timeout: Duration) -> bool {
+    fn check_member(&mut self, check: DueCheck, timeout: Duration) {
         let slot = self.swim.table().find(check.member).expect("only live members are due");
         let addr = self.swim.table().addr(slot);
-        if !self.reads_checks(slot) {
-            return self.check_over_stream(check, addr, timeout);
-        }
 
         self.send_event_number(kind::EVENT_CHECK, self.replica.writes.last_event, addr);
         if check.needs_repair {
-            self.check_over_stream(check, addr, timeout);
+            self.urge_sync(check.member, addr, timeout);
         }
-        true
     }
 
-    /// Requests the member's version vectors. If the request names an event that it lacks, it syncs
+    /// Requests the member's version vectors. The request names an event that it lacks, so it syncs
     /// with this node at once, as with one that leaves.
-    fn check_over_stream(&mut self, check: DueCheck, addr: SocketAddr, timeout: Duration) -> bool {
-        let peer = Some(check.member);
+    fn urge_sync(&mut self, member: NodeId, addr: SocketAddr, timeout: Duration) {
+        let peer = Some(member);
         let is_check = |asked: &&PendingRequest| matches!(asked.ask, RequestKind::EventCheck);
         let mut open = self.env.asked.values().filter(is_check);
         if open.clone().count() >= STREAM_CHECKS_MAX || open.any(|asked| asked.peer == peer) {
-            return false;
+            return;
         }
 
         let mut offered = Vectors::default();
-        if check.needs_repair {
-            offered.events.push((self.env.id, self.replica.writes.last_event));
-            self.replica.emitter.audience.on_urged(check.member, self.env.now.mono);
-        }
+        offered.events.push((self.env.id, self.replica.writes.last_event));
+        self.replica.emitter.audience.on_urged(member, self.env.now.mono);
+
         let start = self.env.begin();
         offered.put_as(kind::VECTOR_REQUEST, &mut self.env.out.bytes);
         self.replica.put_epoch(&mut self.env.out.bytes);
 
         let asked = PendingRequest { ask: RequestKind::EventCheck, peer, addr };
-        self.gossip().ask(start, asked, timeout).is_some()
+        self.gossip().ask(start, asked, timeout);
     }
 
     fn send_event_number(&mut self, frame: u8, seq: u64, to: SocketAddr) {

@@ -11,15 +11,12 @@ use super::requests::SyncRequest;
 use crate::anti_entropy::digest::{DeltaEnd, DeltaRequest, InSync, SyncPosition};
 use crate::anti_entropy::peer::Peer;
 use crate::anti_entropy::scheduler::Reason;
-use crate::base::id::NodeId;
 use crate::base::policy::WITH_OWN_ROOM;
 use crate::limits::PAGE_BYTES;
 use crate::node::env::Source;
 use crate::wire::codec::DecodeError;
 use crate::wire::frame::{kind, put_frame};
 
-/// The first version of the protocol that answers such a request.
-const ESSENTIALS_SINCE: u8 = 5;
 const INTERVAL: Duration = Duration::from_secs(10);
 /// A full node's vector has gaps, so known entries come again. This limits them to 10 kB a second.
 const WAIT_PER_BYTE: Duration = Duration::from_micros(100);
@@ -32,10 +29,9 @@ impl ReplicaCx<'_> {
     /// Called when the state of a peer differs.
     pub(super) fn repair_essentials(&mut self, peer: Peer, fingerprint: u64) {
         let now = self.env.now.mono;
-        let table = self.swim.table();
-        let protocol = table.find(peer.id).map_or(0, |slot| table.facts(slot).protocol);
-        let is_supported = protocol.min(self.swim.me().protocol) >= ESSENTIALS_SINCE;
-        if !self.replica.cursors.are_essentials_due(now) || !is_supported {
+        if !self.replica.cursors.are_essentials_due(now)
+            || self.swim.table().find(peer.id).is_none()
+        {
             return;
         }
 
@@ -71,12 +67,7 @@ impl ReplicaCx<'_> {
     }
 
     /// Answers with one page, and returns the number of entries that it has examined.
-    pub(super) fn put_essentials(
-        &mut self,
-        request: &DeltaRequest,
-        sender: NodeId,
-        out: &mut Vec<u8>,
-    ) -> usize {
+    pub(super) fn put_essentials(&mut self, request: &DeltaRequest, out: &mut Vec<u8>) -> usize {
         let after = if request.boot == self.env.boot { request.cursor } else { 0 };
         let store = &self.replica.store;
         let mut wanted =
@@ -87,7 +78,7 @@ impl ReplicaCx<'_> {
 
         let mut cursor = DONE;
         for kept in wanted {
-            self.put_entry_for(sender, &kept.entry, out);
+            self.put_entry(&kept.entry, out);
             self.env.stats.sync_entries_sent += 1;
             if out.len() >= PAGE_BYTES {
                 cursor = kept.applied;

@@ -11,7 +11,6 @@ use crate::dissemination::events::{Received, StoredEvent};
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, Event, UserEvent};
-use crate::membership::facts::LARGE_EVENTS_SINCE;
 use crate::node::env::Source;
 use crate::node::replica::answering::upto;
 use crate::node::replica::applying::Applied;
@@ -31,16 +30,12 @@ impl ReplicaCx<'_> {
     /// may be waiting for that peer, which then fetches from other senders at the same time.
     pub(super) fn events_for<'a>(
         &'a self,
-        peer: NodeId,
         heads: &'a Pairs,
     ) -> impl Iterator<Item = &'a Arc<StoredEvent>> {
         let lacked = || self.replica.events.after(|origin| upto(heads, origin));
         let own = lacked().filter(|event| event.origin == self.env.id);
         let others = lacked().filter(|event| event.origin != self.env.id);
-
-        // An older member would reject the whole page. So it skips the event, and reports that.
-        let is_older = self.protocol_of(peer).is_some_and(|known| known < LARGE_EVENTS_SINCE);
-        own.chain(others).filter(move |event| !(is_older && event.is_large()))
+        own.chain(others)
     }
 
     /// Continues after the last own event that peers know, which a restored disk may not.

@@ -14,8 +14,8 @@ use crate::io::{CommandError, CommandId, Event};
 use crate::limits::{
     FLAG_NAME_BYTES_MAX, FLAG_REASON_BYTES_MAX, FLAG_VALUE_BYTES_MAX, FLAGS_MAX, STAGES_WATCHED_MAX,
 };
-use crate::membership::facts::{Facts, TOLERANCE_SINCE};
-use crate::membership::table::{ME, Slot, Table};
+use crate::membership::facts::Facts;
+use crate::membership::table::{ME, Table};
 use crate::node::env::INTERNAL;
 use crate::node::replica::{Replica, ReplicaCx};
 use crate::state::flag::{self, Document, Flag, KEYSPACE, Stage};
@@ -222,14 +222,6 @@ impl ReplicaCx<'_> {
         let flag = Flag::of(&self.value_to_update(KEYSPACE, name.as_bytes(), Kind::Map)?);
         if flag.is_none() && self.replica.flags.reported.len() >= FLAGS_MAX {
             return Err(CommandError::Full { what: "flags", max: FLAGS_MAX });
-        }
-
-        let table = self.swim.table();
-        let is_older = |&slot: &Slot| table.facts(slot).protocol < TOLERANCE_SINCE;
-        if matches!(&change, FlagChange::Stage { share, .. } if share.tolerated_points > 0)
-            && table.live().iter().any(is_older)
-        {
-            return Err(refuse(FlagRefused::OlderMember));
         }
 
         let id = ShortDot { writer: self.env.writer.short(), seq: self.replica.writes.next_seq() };

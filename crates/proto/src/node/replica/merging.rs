@@ -7,11 +7,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::base::context::ShortDot;
-use crate::base::operation::{Kind, Operation, OperationError};
+use crate::base::operation::{Kind, Operation};
 use crate::base::time::Time;
 use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, CommandId};
-use crate::limits::{DELTAS_KEPT_MAX, WRITERS_MAX};
+use crate::limits::DELTAS_KEPT_MAX;
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::applying::Applied;
@@ -126,10 +126,6 @@ impl ReplicaCx<'_> {
                 ShortDot { writer: self.env.writer.short(), seq: self.replica.writes.next_seq() };
             let mut value = self.value_to_update(&keyspace, &writes[0].0, kind)?;
             let change = value.apply(event, &operation).map_err(CommandError::Operation)?;
-            let crowded = value.context().writers() > WRITERS_MAX;
-            if crowded && self.swim.has_older_member(self.env.now.mono) {
-                return Err(CommandError::Operation(OperationError::Writers));
-            }
             if !value.is_empty() {
                 self.check_size(&keyspace, &writes[0].0, &operation, value.size())?;
             }

@@ -321,10 +321,6 @@ impl Replicated for Replica {
     fn fingerprint(&self) -> u64 {
         self.wide_fingerprint() as u64
     }
-
-    fn has_extended_entries(&self) -> bool {
-        self.store.census().extended > 0
-    }
 }
 
 /// Whether this node has applied all writes and events in the vectors of a peer.

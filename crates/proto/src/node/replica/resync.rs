@@ -14,7 +14,6 @@ use crate::base::clocks::Run;
 use crate::base::id::NodeId;
 use crate::io::Event;
 use crate::limits::PAGE_BYTES;
-use crate::membership::facts::RANGES_SINCE;
 use crate::node::env::Source;
 use crate::node::replica::ReplicaCx;
 use crate::node::replica::applying::Applied;
@@ -62,7 +61,7 @@ enum ResyncStep {
     Comparing,
     /// Reads all that the peer has applied since the comparison began.
     Closing,
-    /// Reads all entries in place of the other steps, because the peer cannot compare ranges.
+    /// Reads all entries in place of the other steps, because the peer is not listed yet.
     ReadingAll,
 }
 
@@ -107,7 +106,6 @@ impl ReplicaCx<'_> {
         }
 
         let peer = self.retry_interrupted_peer().map_or(peer, |interrupted| interrupted.id);
-        let peer = self.source_of_resync(peer);
         // The request came over a stream, whose source port accepts no connections.
         let addr = self.swim.address_of(peer).unwrap_or(addr);
 
@@ -117,7 +115,7 @@ impl ReplicaCx<'_> {
 
     pub(super) fn can_become_resync(&self, request: &SyncRequest, peer: NodeId) -> bool {
         matches!(request, SyncRequest::Download(download) if download.has_stored_all())
-            && self.compares_ranges_with(peer)
+            && self.swim.table().find(peer).is_some()
             && !self.replica.has_long_download()
             && self.replica.gc.next_resync <= self.env.now.mono
     }
@@ -128,7 +126,7 @@ impl ReplicaCx<'_> {
         self.env.stats.resyncs += 1;
 
         let mut resync = Box::<Resync>::default();
-        if self.compares_ranges_with(peer) {
+        if self.swim.table().find(peer).is_some() {
             resync.at = self.replica.cursors.bookmark_of(peer).unwrap_or(SyncPosition::START);
         } else {
             resync.step = ResyncStep::ReadingAll;
@@ -154,11 +152,6 @@ impl ReplicaCx<'_> {
             self.continue_resync(peer, resync);
         }
         Ok(())
-    }
-
-    fn compares_ranges_with(&self, peer: NodeId) -> bool {
-        let own = self.env.config.limits.protocol;
-        self.protocol_of(peer).is_some_and(|theirs| theirs.min(own) >= RANGES_SINCE)
     }
 
     fn continue_resync(&mut self, peer: Peer, mut resync: Box<Resync>) {
@@ -314,8 +307,6 @@ impl ReplicaCx<'_> {
         let prefix = |&(origin, to): &(NodeId, u64)| Run { origin, from: 1, to };
         let seen: WriteSet =
             theirs.entries.iter().map(prefix).chain(resync.applied.runs()).collect();
-        self.replica.gc.diverted_resyncs = 0;
-        self.keep_what_peer_cannot_read(peer, &mut resync.held);
         let (deleted, changed) = self.replica.store.follow(resync.held, &seen);
         for entry in deleted.iter().filter(|entry| entry.is_live()) {
             self.env.stats.entries_removed_by_resync += 1;

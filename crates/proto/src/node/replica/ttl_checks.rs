@@ -117,7 +117,7 @@ impl ReplicaCx<'_> {
             }
         }
 
-        // An older release gives no answers, and would give none for further pages either.
+        // A peer that gives no answers would give none for further pages either.
         if answers.len() != asked.len() {
             self.end_ttl_pass();
             return Ok(());

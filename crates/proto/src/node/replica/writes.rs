@@ -11,7 +11,7 @@ use crate::base::operation::{Kind, Operation};
 use crate::base::policy::{ACL, Consistency, Policy, SERVICES, WITH_OWN_ROOM, has_own_room};
 use crate::base::time::Time;
 use crate::dissemination::queue::Topic;
-use crate::io::{Alarm, CommandError, CommandId, DELETED_KIND, Reply};
+use crate::io::{Alarm, CommandError, CommandId, Reply};
 use crate::limits::{
     KEY_BYTES_MAX, KEYSPACE_BYTES_MAX, LIFETIME_MS_MAX, Limits, PENDING_RESERVE,
     PENDING_WRITES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX,
@@ -316,7 +316,6 @@ impl ReplicaCx<'_> {
             let ahead = Some((from, last.dot.seq));
             changes.push(disk::own_origin_change(self.replica.store.vector(), origin, ahead));
         }
-        changes.extend(self.format_change());
         let persist = self.env.persist(changes);
         self.replica.writes.pending.push_back(Pending { persist, command, entries, change });
     }
@@ -338,9 +337,6 @@ impl ReplicaCx<'_> {
             holds if holds == kind => Ok(()),
             holds if entry.is_live() => {
                 Err(CommandError::Kind { holds: holds.map_or("value", |kind| kind.as_str()) })
-            }
-            Some(_) if self.swim.has_older_member(self.env.now.mono) => {
-                Err(CommandError::Kind { holds: DELETED_KIND })
             }
             _ => Ok(()),
         }
@@ -397,7 +393,10 @@ impl ReplicaCx<'_> {
         let vector = self.replica.store.vector();
         let with_value = writes.iter().any(|(_, value)| value.is_some());
         let writers = self.replica.store.writers_max(with_value);
-        if vector.len() >= writers && !vector.knows(self.next_dot(keyspace).origin) {
+        if vector.len() >= writers
+            && !vector
+                .knows(Dot { origin: self.env.writer, seq: self.replica.writes.next_seq }.origin)
+        {
             return Err(CommandError::Full { what: "writers", max: writers });
         }
         if self.exceeds_keyspaces(keyspace, with_value) {
@@ -454,7 +453,7 @@ impl ReplicaCx<'_> {
             return false;
         }
         let most = self.env.config.limits.keyspaces;
-        // Members before 0.6 count these too.
+        // The limit for clients covers these too.
         let apart = WITH_OWN_ROOM.iter().filter(|name| is_open(name)).count();
         let (open, most) = match with_value {
             true => (store.live_keyspaces() + apart, most),
@@ -464,16 +463,6 @@ impl ReplicaCx<'_> {
         let opening: BTreeSet<&str> =
             in_flight.map(|e| &*e.keyspace).filter(|name| !is_open(name)).collect();
         !opening.contains(keyspace) && open + opening.len() >= most
-    }
-
-    /// The dot of the next write. Older releases only accept a service under the id of its member.
-    fn next_dot(&self, keyspace: &str) -> Dot {
-        let (id, writer) = (self.env.id, self.env.writer);
-        if writer == id || keyspace != SERVICES || !self.swim.has_older_member(self.env.now.mono) {
-            return Dot { origin: writer, seq: self.replica.writes.next_seq };
-        }
-        let ahead = self.replica.writes.ahead(id).map_or(0, |(_, last)| last);
-        Dot { origin: id, seq: ahead.max(self.replica.store.vector().last(id)) + 1 }
     }
 
     /// The generation of a write of this kind. It rises if the write replaces a deleted value that
@@ -498,10 +487,9 @@ impl ReplicaCx<'_> {
         let keyspace: Arc<str> = keyspace.into();
         let timestamp =
             self.timestamp(&keyspace, writes.iter().map(|(key, _)| key.as_slice()), wall_ms);
-        let (Dot { origin, seq: first }, len) = (self.next_dot(&keyspace), writes.len() as u64);
-        if origin == self.env.writer {
-            self.replica.writes.next_seq += len;
-        }
+        let (origin, first) = (self.env.writer, self.replica.writes.next_seq);
+        let len = writes.len() as u64;
+        self.replica.writes.next_seq += len;
         if first == 1 {
             self.shorten_causes();
         }

@@ -8,8 +8,6 @@ use crate::flow::transfer::longest_time;
 use crate::limits::{KEYSPACE_BYTES_MAX, NAME_BYTES_MAX, PAGE_BYTES};
 use crate::membership::table::name_hash;
 use crate::node::signed::SignedCx;
-use crate::node::signed::older::answer_digest;
-use crate::node::signed::spreading::reads_changes;
 use crate::signed::collection::Collection;
 use crate::signed::comparison::answer_spans;
 use crate::signed::content::{Blob, BlobHash};
@@ -25,7 +23,7 @@ pub(super) const BLOBS_ASKED_MAX: usize = 512;
 
 /// Whether a request with this frame is for this component.
 pub(crate) fn is_for_signed(question: u8) -> bool {
-    matches!(question, kind::SIGNED_SPANS | kind::SIGNED_DIGEST | kind::BLOB_REQUEST)
+    matches!(question, kind::SIGNED_SPANS | kind::BLOB_REQUEST)
 }
 
 /// Appends a root, and the top of its tree if the frame stays within `room`.
@@ -82,7 +80,6 @@ impl SignedCx<'_> {
         let inventory = &self.signed.inventory;
         let page = match Frames::new(body).flatten().find(|&(frame, _)| is_for_signed(frame)) {
             Some((kind::SIGNED_SPANS, spans)) => answer_spans(inventory, spans, out, put_thing)?,
-            Some((kind::SIGNED_DIGEST, digest)) => answer_digest(inventory, digest, out)?,
             Some((_, request)) => return self.put_blobs(sender, request, out).map(|()| 1),
             None => return Err(DecodeError::Truncated("question")),
         };
@@ -116,10 +113,7 @@ impl SignedCx<'_> {
         }
 
         if let Some(version) = version {
-            // An older member gives up after a fixed time, however much has arrived.
-            let is_patient = slot.is_some_and(|slot| reads_changes(self.swim.table().facts(slot)));
-            let room = if is_patient { BLOB_PAGE_BYTES } else { PAGE_BYTES };
-            let sent = put_page_of_blobs(out, &version, hashes, room);
+            let sent = put_page_of_blobs(out, &version, hashes);
             let top = &version.content.top;
             let leaves_follow = hashes == [top.hash] && !top.children().is_empty();
             if sent < hashes.len() || sent == BLOBS_ASKED_MAX || leaves_follow {
@@ -142,15 +136,10 @@ impl SignedCx<'_> {
 }
 
 /// Returns how many of the blobs it has appended.
-fn put_page_of_blobs(
-    out: &mut Vec<u8>,
-    version: &Version,
-    hashes: &[BlobHash],
-    room: usize,
-) -> usize {
+fn put_page_of_blobs(out: &mut Vec<u8>, version: &Version, hashes: &[BlobHash]) -> usize {
     let mut sent = 0;
     for blob in hashes.iter().filter_map(|hash| version.content.blob(hash)) {
-        if out.len() >= room {
+        if out.len() >= BLOB_PAGE_BYTES {
             break;
         }
         put_frame(out, kind::BLOB, |out| out.extend_from_slice(&blob.bytes));
@@ -179,6 +168,6 @@ fn put_thing(thing: &Thing, out: &mut Vec<u8>) {
     }
 }
 
-pub(super) const INLINE_BYTES_MAX: usize = 8 * 1024;
+const INLINE_BYTES_MAX: usize = 8 * 1024;
 /// A long link idles for four round trips before each page, but a break loses a whole page.
 const BLOB_PAGE_BYTES: usize = 2 * PAGE_BYTES;

@@ -49,19 +49,9 @@ pub(super) fn may_outlast_author(item: &SignedItem) -> bool {
 impl Signed {
     /// Why this node must not sign the keyspace now, even if it has the role.
     pub(crate) fn acl_obstacle(&self, swim: &Swim, counted: &dyn Electorate) -> Option<String> {
-        if self.countersigning.may_be_behind(swim, counted) {
-            let why = "this administrator has not reached most administrators or most members since \
-                its start: bring them back, or remove them with `tidings force-leave --failed`";
-            return Some(why.to_owned());
-        }
-        if self.documents_of(ACL).next().is_some() {
-            return None;
-        }
-        // A release before issuers ends each pull at a root of this keyspace.
-        let is_older = |facts: &&Facts| facts.proof.as_ref().is_some_and(|it| !it.knows_issuers);
-        let live = swim.table().live().iter().map(|&slot| &**swim.table().facts(slot));
-        let older = live.chain(swim.absent().map(|(facts, _)| facts)).find(is_older)?;
-        Some(format!("{:?} cannot read signed policies: upgrade it, or remove it", older.name))
+        let why = "this administrator has not reached most administrators or most members since \
+            its start: bring them back, or remove them with `tidings force-leave --failed`";
+        self.countersigning.may_be_behind(swim, counted).then(|| why.to_owned())
     }
 }
 

@@ -2,7 +2,7 @@
 //! of this node when no identity of its name is remembered. A member that returns signs them anew.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use crate::base::id::NodeId;
 use crate::base::policy::SERVICES;
@@ -13,7 +13,6 @@ use crate::membership::record::Standing;
 use crate::membership::table::{ME, name_hash};
 use crate::node::env::Phase;
 use crate::node::signed::SignedCx;
-use crate::node::signed::spreading::reads_changes;
 use crate::signed::content::{Content, Edits};
 use crate::signed::inventory::Extent;
 use crate::signed::root::SignedRoot;
@@ -26,8 +25,6 @@ pub(super) struct ForgottenServices {
     order: VecDeque<u64>,
     /// The changes of the member table that were followed.
     table_index: u64,
-    /// Whether all members forget services, if that was needed since the table has changed.
-    is_supported: OnceLock<bool>,
     /// The record of this node when it last looked whether it has returned.
     own_facts: Option<Arc<Facts>>,
     sign_at: Option<Time>,
@@ -72,7 +69,6 @@ impl SignedCx<'_> {
             return;
         }
 
-        self.signed.forgotten.is_supported.take();
         let changed = table.changed_since(followed).filter(|&slot| table.in_use(slot));
         let subjects = changed.map(|slot| Subject::of(SERVICES, &table.facts(slot).name));
         for subject in Vec::from_iter(subjects) {
@@ -91,8 +87,8 @@ impl SignedCx<'_> {
         }
         match self.author(root) {
             Author::Live { .. } => Some(Extent::Live),
-            Author::Unknown | Author::Left if self.forgets() => None,
-            Author::Unknown | Author::Left | Author::Failed => Some(Extent::All),
+            Author::Unknown | Author::Left => None,
+            Author::Failed => Some(Extent::All),
         }
     }
 
@@ -105,7 +101,7 @@ impl SignedCx<'_> {
     pub(super) fn awaits_author(&self, root: &SignedRoot) -> bool {
         match root.run() {
             Some(run) => self.slot_of_run(run).is_none(),
-            None => self.is_orphan(root) && self.forgets(),
+            None => self.is_orphan(root),
         }
     }
 
@@ -123,15 +119,14 @@ impl SignedCx<'_> {
             Author::Live { since } => self.env.now.mono.since(since) >= patience,
             Author::Unknown | Author::Left | Author::Failed => false,
         };
-        !has_had_time && self.forgets()
+        !has_had_time
     }
 
     /// Returns the services to drop, and remembers their versions.
     pub(super) fn review_services(&mut self) -> Vec<Subject> {
-        self.signed.forgotten.is_supported.take();
         let roots = self.signed.documents_of(SERVICES).map(|document| &document.root);
         let mut orphans = Vec::from_iter(roots.filter(|root| self.is_orphan(root)).cloned());
-        if orphans.is_empty() || !self.signed.is_synced() || !self.forgets() {
+        if orphans.is_empty() || !self.signed.is_synced() {
             return Vec::new();
         }
 
@@ -208,13 +203,6 @@ impl SignedCx<'_> {
     fn own_services(&self) -> Option<SignedDocument> {
         let document = self.signed.document(&self.own_subject(SERVICES))?;
         (owner_of(&document.content) == Some(self.env.id)).then(|| document.clone())
-    }
-
-    /// An older member keeps all services, so it would differ from this node for good.
-    fn forgets(&self) -> bool {
-        let absent = self.swim.absent().map(|(facts, _)| facts);
-        let is_supported = || self.live_facts().chain(absent).all(reads_changes);
-        *self.signed.forgotten.is_supported.get_or_init(is_supported)
     }
 
     fn author(&self, root: &SignedRoot) -> Author {

@@ -192,7 +192,7 @@ impl SignedCx<'_> {
         self.signed.rejected.truncate(REJECTED_MAX - 1);
         self.signed.rejected.push_front(root.print);
 
-        // The author has signed this content, and an older relay may have found nothing wrong with it.
+        // The author has signed this content, so the relay is not to blame.
         self.blaming(self.author_of(root), |node| {
             node.env.reject(ROOT, "its content is invalid, or not its author's to write");
         });

@@ -1,8 +1,7 @@
 //! Finds the publications that have lost against a concurrent one.
 //!
 //! A version has one *mark* for each publisher on whose work it builds, with the latest such version
-//! of that publisher. A mark is a deleted key, so it is signed and stored with the version, and
-//! earlier releases pass it on without showing it.
+//! of that publisher. A mark is a deleted key, so it is signed and stored with the version.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -56,7 +55,7 @@ impl SignedCx<'_> {
     }
 }
 
-/// Whether it is certain that `new` does not build on `old`. An earlier release makes no marks.
+/// Whether it is certain that `new` does not build on `old`. A stored version may have no marks.
 fn is_unaware(new: &SignedDocument, old: &SignedDocument) -> bool {
     let (key, version) = own_mark(old);
     let marks: Vec<_> = marks_of(new).collect();

@@ -16,7 +16,7 @@
 //! | `arriving` | applies the changes that peers pass on |
 //! | `repairing`, `lag` | decides when to compare, and knows since when this node is behind |
 //! | `offers` | the pushed roots that wait to be fetched |
-//! | `pulling`, `answering`, `older` | compares with a peer, and fetches blobs |
+//! | `pulling`, `answering` | compares with a peer, and fetches blobs |
 //! | `storing` | writes to the disk, and reads it at the start |
 //! | `mirroring` | copies between signed and unsigned entries while members are in `warn` |
 //! | `countersigning` | signs what other administrators have written |
@@ -35,7 +35,6 @@ mod last_keys;
 mod lineage;
 mod mirroring;
 mod offers;
-mod older;
 mod own_keys;
 mod pulling;
 mod pushing;
@@ -53,7 +52,6 @@ use std::time::Duration;
 
 use crate::base::time::Time;
 use crate::io::Alarm;
-use crate::membership::facts::MEMBER_KEYS_SINCE;
 use crate::membership::table::Slot;
 use crate::node::env::Env;
 use crate::node::env::guard::Guard;
@@ -353,10 +351,7 @@ impl SignedCx<'_> {
 
 /// Whether a member holds this collection too.
 fn takes_part(collection: Collection, slot: Slot, swim: &Swim, env: &Env) -> bool {
-    match collection {
-        Collection::SignedState => swim.is_certified(slot, env),
-        Collection::MemberKeys => swim.table().facts(slot).protocol >= MEMBER_KEYS_SINCE,
-    }
+    collection == Collection::MemberKeys || swim.is_certified(slot, env)
 }
 
 const HOUR: Duration = Duration::from_secs(3600);

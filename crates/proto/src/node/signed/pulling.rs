@@ -19,8 +19,6 @@ use crate::node::signed::answering::{BLOBS_ASKED_MAX, checked_top, put_blob_requ
 use crate::node::signed::countersigning::COUNTERSIGNED;
 use crate::node::signed::holding::{CONTENT, Learned, MISMATCH};
 use crate::node::signed::offers::{Offer, Offers};
-use crate::node::signed::older::put_digest;
-use crate::node::signed::spreading::reads_changes;
 use crate::node::signed::{Signed, SignedCx};
 use crate::signed::Subject;
 use crate::signed::collection::Collection;
@@ -52,8 +50,6 @@ pub(super) enum Occasion {
 /// How a pull finds further roots.
 enum Search {
     Spans(SignedComparison),
-    /// With an older peer: the position of the next page.
-    Buckets(u64),
     /// A root could not be checked or fetched now, so this node lacks part of what the peer has.
     BrokenOff,
     Over,
@@ -167,7 +163,7 @@ impl SignedPull {
         self.is_useful = true; // the peer is not to blame
         self.restarts += 1;
 
-        // An older release keeps no version, so its busy document would hold up all others.
+        // Otherwise a peer that keeps no version could hold up all other documents.
         if self.restarts > RESTARTS_MAX {
             self.next_root();
         } else {
@@ -187,7 +183,6 @@ impl SignedPull {
             }
             // It could go on without end.
             _ if next > 0 && !is_full => return Err(DecodeError::Invalid("page")),
-            Search::Buckets(cursor) if next > *cursor => *cursor = next,
             _ => self.search = Search::Over,
         }
         Ok(())
@@ -241,12 +236,8 @@ impl SignedCx<'_> {
 
         let peer = self.swim.table().facts(slot);
         let authorities = &self.signed.filed_authorities;
-        let (search, pause_max) = match reads_changes(peer) && reads_changes(self.swim.me()) {
-            true => {
-                (Search::Spans(SignedComparison::new(extent, authorities)), COMPARISON_PERIODS_MAX)
-            }
-            false => (Search::Buckets(0), BARREN_PERIODS_MAX),
-        };
+        let search = Search::Spans(SignedComparison::new(extent, authorities));
+        let pause_max = COMPARISON_PERIODS_MAX;
         let is_useful = occasion == Occasion::Client;
         let pull =
             SignedPull { occasion, search, pause_max, is_useful, ..SignedPull::new(peer, now) };
@@ -452,7 +443,6 @@ impl SignedCx<'_> {
         match (pull.wanted.front(), &mut pull.search) {
             (Some(root), _) => put_blob_request(&mut request, &root.subject, &pull.asked),
             (None, Search::Spans(comparison)) => comparison.put_request(inventory, &mut request),
-            (None, Search::Buckets(cursor)) => put_digest(inventory, *cursor, &mut request),
             (None, Search::BrokenOff) => return self.end_pull(lane, &pull),
             (None, Search::Over) => {
                 if pull.occasion == Occasion::Timer {

@@ -9,10 +9,8 @@ use crate::base::policy::ACL;
 use crate::base::time::Time;
 use crate::node::env::BytesFor;
 use crate::node::signed::answering::{put_statement, root_frame};
-use crate::node::signed::spreading::reads_changes;
 use crate::node::signed::{SignedCx, takes_part};
 use crate::peers;
-use crate::signed::collection::Collection;
 use crate::signed::inventory::Statement;
 use crate::signed::{SignedDocument, Subject};
 use crate::wire::packet::HEADER_BYTES;
@@ -96,11 +94,9 @@ impl SignedCx<'_> {
     /// Pushes the frames of a change. Each member gets many copies, so a large change or a backlog
     /// goes as the latest root instead, and is fetched once.
     pub(super) fn push_version(&mut self, document: &SignedDocument, frames: Vec<Arc<[u8]>>) {
-        let is_understood = self.signed.collection == Collection::MemberKeys
-            || self.live_facts().all(|facts| facts.proof.is_none() || reads_changes(facts));
         let Some(waiting) = self.signed.fresh.frames_of(&document.root.subject) else { return };
 
-        if is_understood && frames.len() <= PUSHED_PARTS_MAX && waiting.len() < BACKLOG_MAX {
+        if frames.len() <= PUSHED_PARTS_MAX && waiting.len() < BACKLOG_MAX {
             waiting.extend(frames);
         } else {
             *waiting = VecDeque::from([root_frame(document)]);

@@ -8,7 +8,6 @@ use crate::base::time::Time;
 use crate::config::Detector;
 use crate::membership::table::{Slot, name_hash};
 use crate::node::signed::pulling::Occasion;
-use crate::node::signed::spreading::reads_changes;
 use crate::node::signed::{Signed, SignedCx, takes_part};
 use crate::peers;
 use crate::signed::collection::Collection;
@@ -27,8 +26,6 @@ pub(super) struct SignedRepair {
     /// While all peers differ only in the services of departed members: when to compare those, and
     /// the pause before that.
     departed_at: Option<(Time, Duration)>,
-    /// The sum of an older member has no cut, so it mostly differs. It starts no pull before then.
-    older_at: Time,
 }
 
 impl SignedRepair {
@@ -40,7 +37,6 @@ impl SignedRepair {
             sources,
             unasked_at: now,
             departed_at: None,
-            older_at: now,
         }
     }
 
@@ -128,12 +124,6 @@ impl SignedCx<'_> {
         if agrees_on_all {
             repair.departed_at = None;
         } else if !agrees {
-            if !reads_changes(self.swim.table().facts(slot)) {
-                if now < repair.older_at {
-                    return Ok(difference);
-                }
-                repair.older_at = now + period * OLDER_PERIODS;
-            }
             self.compare_with(slot, Extent::Live, Occasion::Ping);
         } else if repair.is_time_for_departed(now, period) {
             self.compare_with(slot, Extent::All, Occasion::Timer);
@@ -225,6 +215,5 @@ const SOURCES_MAX: usize = 5;
 const SOURCES_PERIODS: u32 = 5;
 /// A node whose datagrams are blocked gets no sums, so it asks by itself.
 const UNPINGED_PERIODS: u32 = 15;
-const OLDER_PERIODS: u32 = 3;
 const DEPARTED_PERIODS: u32 = 3;
 const DEPARTED_PERIODS_MAX: u32 = 3600;

@@ -14,7 +14,6 @@ use crate::dissemination::link::Parcel;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::dissemination::tree::MemberRange;
-use crate::membership::facts::{Facts, SIGNED_CHANGES_SINCE};
 use crate::node::gossip::relay::uses_tree;
 use crate::node::signed::SignedCx;
 use crate::node::signed::answering::root_frame;
@@ -143,26 +142,13 @@ impl SignedCx<'_> {
         }
     }
 
-    /// This node and the other live members.
-    pub(super) fn live_facts(&self) -> impl Iterator<Item = &Facts> {
-        let table = self.swim.table();
-        let others = table.live().iter().map(|&slot| &**table.facts(slot));
-        others.chain([&**self.swim.me()])
-    }
-
-    /// An older relay would acknowledge the change, and drop it.
+    /// A relay without signatures would acknowledge a signed change, and drop it.
     fn may_use_tree(&mut self) -> bool {
-        uses_tree(self.env, self.swim.table())
-            && self.gossip().has_room_in_links()
-            && self.live_facts().all(|facts| {
-                let signs = facts.proof.is_some();
-                reads_changes(facts) && (signs || self.signed.collection == Collection::MemberKeys)
-            })
+        let table = self.swim.table();
+        let all_sign = || table.live().iter().all(|&slot| table.facts(slot).proof.is_some());
+        let all_relay = self.signed.collection == Collection::MemberKeys || all_sign();
+        all_relay && uses_tree(self.env) && self.gossip().has_room_in_links()
     }
-}
-
-pub(super) fn reads_changes(facts: &Facts) -> bool {
-    facts.protocol >= SIGNED_CHANGES_SINCE
 }
 
 /// The frames of the change, unless it is too large.

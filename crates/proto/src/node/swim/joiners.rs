@@ -8,7 +8,8 @@ use crate::base::id::NodeId;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
 use crate::io::{Alarm, Output, RequestId};
-use crate::membership::facts::{EXTENDED_SINCE, Facts};
+use crate::limits::PROTOCOL_MIN;
+use crate::membership::facts::Facts;
 use crate::membership::record::{Record, Standing, put_record};
 use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
@@ -92,7 +93,8 @@ impl SwimCx<'_> {
             self.env.reject("a request to join", "it has the name of another member");
             return Ok(None);
         }
-        if self.swim.joining.refused.is_some() || self.is_too_old(record) {
+        let is_too_old = self.swim.facts.decode(record.facts).is_ok_and(|it| self.is_too_old(&it));
+        if self.swim.joining.refused.is_some() || is_too_old {
             return Ok(None);
         }
         if meant_for.is_some_and(|id| id != self.env.id) {
@@ -114,7 +116,7 @@ impl SwimCx<'_> {
             JoinAnswer::List => {
                 self.admit(record);
                 let all = MemberDigest { cursor: 0, fingerprints: vec![0] };
-                self.put_members_page(&all, joiner, response);
+                self.put_members_page(&all, response);
             }
             JoinAnswer::Lowest => {
                 // A member that has restarted too goes to the lowest one, whose list reaches all.
@@ -161,14 +163,13 @@ impl SwimCx<'_> {
         MembersEnd { next: None, upto, differing: Vec::new() }.put(response);
     }
 
-    /// Whether the joiner runs a release that would misread some entries of this cluster.
-    fn is_too_old(&mut self, record: &Record<'_>) -> bool {
-        let Ok(facts) = self.swim.facts.decode(record.facts) else { return false };
-        let too_old = facts.protocol < EXTENDED_SINCE && self.state.has_extended_entries();
-        if too_old {
+    /// Such a node is never listed as live, because it would misread what members send it.
+    pub(super) fn is_too_old(&mut self, facts: &Facts) -> bool {
+        let is_too_old = facts.protocol < PROTOCOL_MIN && facts.id != self.env.id;
+        if is_too_old {
             self.env.alarm(Alarm::OlderRelease { from: facts.addr });
         }
-        too_old
+        is_too_old
     }
 
     /// Answers a join request that carries our own id. Either this node contacted itself, or

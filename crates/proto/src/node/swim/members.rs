@@ -225,6 +225,9 @@ impl SwimCx<'_> {
             return self.request_announcement(record, last);
         }
         let Some(facts) = self.read_facts(record) else { return };
+        if record.standing.is_live() && self.is_too_old(&facts) {
+            return;
+        }
         if !self.limit_same_name(&facts.name) || !self.make_room(record.standing) {
             self.env.stats.record_limit += 1;
             return;
@@ -385,6 +388,12 @@ impl SwimCx<'_> {
         precedence: Precedence,
         trail: Option<Provenance>,
     ) {
+        // A member that only the disk knew may still run its old release.
+        let latest = Arc::clone(facts.as_ref().unwrap_or(self.swim.table.facts(slot)));
+        if precedence.standing.is_live() && self.is_too_old(&latest) {
+            return;
+        }
+
         let now = self.env.now.mono;
         let was = self.swim.state_before(slot);
         let is_short = facts.is_none();

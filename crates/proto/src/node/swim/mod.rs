@@ -207,9 +207,6 @@ pub(crate) struct Joining {
 pub(crate) trait Replicated: Updates {
     /// The fingerprint of all entries and events.
     fn fingerprint(&self) -> u64;
-
-    /// Whether older releases would misread some entries.
-    fn has_extended_entries(&self) -> bool;
 }
 
 /// What membership reads of the roll.

@@ -12,7 +12,6 @@ use crate::detection::probe::{Probe, Purpose, StreamUse, Timer, direct_timeout, 
 use crate::detection::reach::{Datagrams, Terrain};
 use crate::flow::RECALLS_MAX;
 use crate::io::{RequestId, Status};
-use crate::membership::facts::MEMBER_KEYS_SINCE;
 use crate::membership::record::Cause;
 use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::BytesFor;
@@ -24,9 +23,6 @@ use crate::node::swim::streams::BLOCKED_AFTER;
 use crate::signed::collection::Collection;
 use crate::wire::codec::Decoded;
 use crate::wire::frame::{kind, put_frame};
-
-/// The version of the protocol that introduced the frame `SHORT_PING`.
-const SHORT_PINGS_SINCE: u8 = 2;
 
 impl SwimCx<'_> {
     pub(crate) fn run_probes(&mut self) {
@@ -175,9 +171,8 @@ impl SwimCx<'_> {
             self.continue_diagnosis(seq);
         } else if purpose != Purpose::Retired {
             self.env.stats.probes_sent += 1;
-            // Only the first ping of a regular probe is short. If the member has gone back to an
-            // earlier release, it still understands the repeated one.
-            let short = purpose == Purpose::Round && self.reads_short_pings(target);
+            // Only the first ping of a regular probe is short.
+            let short = purpose == Purpose::Round;
             self.put_ping(BytesFor::Probe, seq, (target, addr), short);
         }
 
@@ -202,11 +197,6 @@ impl SwimCx<'_> {
         let suspicion =
             self.swim.table.find(member).and_then(|slot| self.swim.judge.suspicion(slot));
         suspicion.is_some_and(|suspicion| suspicion.asked.is_some())
-    }
-
-    fn reads_short_pings(&self, member: NodeId) -> bool {
-        let table = &self.swim.table;
-        table.find(member).is_some_and(|slot| table.facts(slot).protocol >= SHORT_PINGS_SINCE)
     }
 
     fn put_ping(
@@ -242,9 +232,8 @@ impl SwimCx<'_> {
             });
         }
 
-        let holds_keys = |slot| self.swim.table.facts(slot).protocol >= MEMBER_KEYS_SINCE;
         let keys = &self.env.keys_fingerprint;
-        if !keys.is_empty() && self.swim.table.find(target).is_some_and(holds_keys) {
+        if !keys.is_empty() && self.swim.table.find(target).is_some() {
             Collection::MemberKeys.put(&mut self.env.out.bytes, |out| {
                 put_frame(out, kind::SIGNED_SUM, |out| {
                     keys.put(out, self.env.now, self.env.config.probe_period);
@@ -570,9 +559,9 @@ mod tests {
     use crate::wire::packet::HEADER_BYTES;
 
     /// The kinds of the first two pings to a member that does not answer.
-    fn pings(protocol: u8) -> Vec<u8> {
+    fn pings() -> Vec<u8> {
         let mut node = Alone::new(Config::lan());
-        let member = node.add_member_with(2, |facts| facts.protocol = protocol);
+        let member = node.add_member(2);
         node.swim.next_probe = Time::NEVER;
         node.swim().probe(member, Purpose::Round, Config::lan().probe_period);
         node.wait(Config::lan().probe_timeout);
@@ -586,9 +575,8 @@ mod tests {
     }
 
     #[test]
-    fn a_ping_is_short_only_at_first_and_only_if_the_member_reads_it() {
-        assert_eq!(pings(2), [kind::SHORT_PING, kind::PING]);
-        assert_eq!(pings(1), [kind::PING, kind::PING]);
+    fn a_ping_is_short_only_at_first() {
+        assert_eq!(pings(), [kind::SHORT_PING, kind::PING]);
     }
 
     #[test]

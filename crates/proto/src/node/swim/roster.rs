@@ -1,5 +1,5 @@
-//! Answers what replicated state needs to know about the members: who is absent, which writers have
-//! ended, and whether all members understand the newest entries.
+//! Answers what replicated state needs to know about the members: who is absent, and which writers
+//! have ended.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::base::id::NodeId;
 use crate::base::time::{Now, Time};
 use crate::base::writer;
-use crate::membership::facts::{EXTENDED_SINCE, Facts};
+use crate::membership::facts::Facts;
 use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
 use crate::membership::table::Slot;
@@ -90,17 +90,6 @@ impl Swim {
         let failed = |&slot| (&**self.table.facts(slot), self.table.since(slot));
         let unmet = self.unmet.members.values().filter(|facts| !self.is_replaced(facts));
         self.table.lost().iter().map(failed).chain(unmet.map(|facts| (facts, self.unmet.since)))
-    }
-
-    /// Whether some member runs a release that does not understand extended entries, or services
-    /// under a writer id.
-    pub(crate) fn has_older_member(&self, now: Time) -> bool {
-        let may_return = |&slot: &Slot| match self.table.standing(slot) {
-            Standing::Left => now.since(self.table.since(slot)) < RESTART_TIME,
-            standing => standing != Standing::Retired,
-        };
-        let is_older = |facts: &Facts| facts.protocol < EXTENDED_SINCE && !self.is_replaced(facts);
-        self.table.older().iter().any(may_return) || self.unmet.members.values().any(is_older)
     }
 
     /// The member that has, or had, this writer id.
@@ -205,8 +194,6 @@ impl SwimCx<'_> {
     }
 }
 
-/// A member that has left less than this long ago may only be restarting.
-const RESTART_TIME: Duration = Duration::from_secs(600);
 /// After this time, a process lists every member that its disk names.
 const SETTLING_TIME: Duration = Duration::from_secs(30);
 const SPREAD_TIME_MAX: Duration = Duration::from_secs(60);

@@ -197,7 +197,6 @@ impl SwimCx<'_> {
             if end.differs(bucket_of(id, buckets))
                 && newer
                 && known
-                && self.swim.is_readable_by(slot, peer)
                 && self.env.out.bytes.len() - start < self.page_bytes()
             {
                 put_age(self.age_of(slot), &mut self.env.out.bytes);
@@ -229,12 +228,7 @@ impl SwimCx<'_> {
     }
 
     /// Writes one page of members from the buckets that differ, starting at the digest's cursor.
-    pub(crate) fn put_members_page(
-        &mut self,
-        digest: &MemberDigest,
-        reader: NodeId,
-        out: &mut Vec<u8>,
-    ) {
+    pub(crate) fn put_members_page(&mut self, digest: &MemberDigest, out: &mut Vec<u8>) {
         let buckets = digest.fingerprints.len();
         let all = buckets == 1 && digest.fingerprints[0] == 0;
         if !all && self.delays_own_return() {
@@ -252,7 +246,6 @@ impl SwimCx<'_> {
         for slot in first..self.swim.table.slots_end() {
             if !self.swim.table.in_use(slot)
                 || !end.differs(bucket_of(self.swim.table.id(slot), buckets))
-                || !self.swim.is_readable_by(slot, reader)
             {
                 continue;
             }

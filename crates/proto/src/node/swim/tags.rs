@@ -1,28 +1,24 @@
 //! Changes the tags of this node, and gives room of their own to those that report its condition.
 //!
-//! The record without these *status tags* stays within what every release reads. With them it may be
-//! longer, unless some member could not read that. Those that do not fit wait for room.
+//! The record without these *status tags* has a lower limit than the record with them.
+//! Those that do not fit wait for room.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::members::{check_tags, own_facts};
 use super::vetting::signed_facts;
 use super::{Swim, SwimCx};
-use crate::base::id::NodeId;
 use crate::base::policy::{CORRECTIONS_TAG, is_reserved};
 use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, MemberChange};
 use crate::limits::TAGS_MAX;
 use crate::membership::facts::{Facts, RecordRoom};
 use crate::membership::record::{SPARE_INCARNATIONS, Standing};
-use crate::membership::table::{ME, Slot};
+use crate::membership::table::ME;
 use crate::node::env::status_tags::{STATUS_TAGS, is_status_tag};
 use crate::node::env::{Env, Phase};
 
 type TagValues = BTreeMap<Box<str>, Box<str>>;
-
-/// The shortest value of [`CORRECTIONS_TAG`].
-const ALL_SERVICES_CRITICAL: &str = "0c";
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct OwnTags {
@@ -65,7 +61,7 @@ fn unsigned(wanted: &Facts) -> Result<Facts, CommandError> {
     own_facts(protocol, id, name, addr, boot, accepted, replaces, tags)
 }
 
-/// Refuses facts that some release cannot read.
+/// Refuses facts that leave no room for status tags.
 fn check_short(facts: &Facts) -> Result<(), CommandError> {
     let bytes = facts.bytes.len();
     match facts.proof {
@@ -88,24 +84,6 @@ impl Swim {
     /// A new identity shows the status tags of the old one from its first probe period on.
     pub(crate) fn inherit_tags(&mut self, old: &Swim) {
         self.own_tags.clone_from(&old.own_tags);
-    }
-
-    /// What all members can read, including the absent ones.
-    pub(crate) fn record_room(&self) -> RecordRoom {
-        let live = self.table.live().iter().map(|&slot| &**self.table.facts(slot));
-        let others = live.chain(self.absent().map(|(facts, _)| facts));
-        match others.map(|facts| facts.protocol).min() {
-            Some(oldest) if self.synced => RecordRoom::of_reader(oldest.min(self.me().protocol)),
-            // This node may be about to join members of any release.
-            _ => RecordRoom::Short,
-        }
-    }
-
-    /// An older member would drop a whole page for one long record, and so could never join.
-    pub(super) fn is_readable_by(&self, record: Slot, reader: NodeId) -> bool {
-        let facts = self.table.facts(record);
-        let reads = |slot| RecordRoom::of_reader(self.table.facts(slot).protocol).fits(facts);
-        RecordRoom::Short.fits(facts) || self.table.find(reader).is_some_and(reads)
     }
 }
 
@@ -158,36 +136,20 @@ impl SwimCx<'_> {
         Ok(differs)
     }
 
-    /// Runs once in a probe period, because the room changes as older members come and go.
+    /// Runs once in a probe period, and shows the status tags that the first record has left out.
     pub(super) fn review_tags(&mut self) {
         let me = self.swim.me();
         let is_waiting = self.swim.own_tags.status.keys().any(|name| !me.tags.contains_key(name));
-        let is_too_long = !RecordRoom::Short.fits(me) && !self.swim.record_room().fits(me);
-        if self.env.phase != Phase::Running || !(is_waiting || is_too_long) {
+        if self.env.phase != Phase::Running || !is_waiting {
             return;
         }
 
-        if is_too_long {
-            self.shorten_corrections();
-        }
-
-        let me = self.swim.me();
         let reviewed = match self.fitted(Facts::clone(me), &self.swim.own_tags.status) {
             Ok(facts) if facts.tags == me.tags => return,
             fitted => fitted.and_then(|facts| self.publish_tags(facts)),
         };
         // The disk may have failed. The next period tries again.
         self.env.stats.record_limit += u64::from(reviewed.is_err());
-    }
-
-    /// If corrections just lost their room, failed services would come back into use.
-    fn shorten_corrections(&mut self) {
-        let fitted = self.fitted(Facts::clone(self.swim.me()), &self.swim.own_tags.status);
-        if fitted.is_ok_and(|facts| !facts.tags.contains_key(CORRECTIONS_TAG))
-            && let Some(corrections) = self.swim.own_tags.status.get_mut(CORRECTIONS_TAG)
-        {
-            *corrections = ALL_SERVICES_CRITICAL.into();
-        }
     }
 
     /// Encodes these facts with as many of the status tags as there is room for.
@@ -204,7 +166,7 @@ impl SwimCx<'_> {
             let mut longer = facts.clone();
             longer.tags.insert(name.clone(), value.clone());
             if let Ok(longer) = self.encoded(&longer)
-                && self.swim.record_room().fits(&longer)
+                && RecordRoom::Long.fits(&longer)
             {
                 facts = longer;
             }

@@ -29,7 +29,7 @@ pub(super) struct Fold {
 }
 
 impl Merged {
-    pub(crate) fn last_fold(&self) -> Option<ShortDot> {
+    pub fn last_fold(&self) -> Option<ShortDot> {
         self.fold.as_ref().map(|fold| fold.dot)
     }
 

@@ -4,8 +4,8 @@
 //! bytes, its items, and a BLAKE3 hash of the hash before it and the items. So a block that is
 //! changed, missing or misplaced shows, and no more than one has to be in memory.
 //!
-//! Format 2 adds databases, and sets and hashes that go on over several items. A store that can have
-//! neither writes format 1, which earlier releases read.
+//! Format 2 adds databases, and sets and hashes that go on over several items. Format 1 is only
+//! read.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,6 @@ use tidings_proto::wire::record::{self, DecodeError, Decoded, Wire};
 use tidings_store::key::{Database, Key};
 use tidings_store::limits::{COLLECTION_BYTES_MAX, VALUE_BYTES_MAX};
 use tidings_store::record::Value;
-use tidings_store::ring::DATABASES_OFF;
 
 use super::kind::Kind;
 
@@ -32,7 +31,7 @@ pub struct Item {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
+enum Format {
     First,
     Second,
 }
@@ -46,7 +45,6 @@ struct Chunk {
 
 pub struct Writer<W> {
     out: W,
-    format: Format,
     block: Vec<u8>,
     items: usize,
     hash: [u8; 32],
@@ -65,20 +63,17 @@ pub struct Reader<R> {
 }
 
 impl<W: Write> Writer<W> {
-    pub fn new(mut out: W, format: Format) -> io::Result<Writer<W>> {
-        out.write_all(if format == Format::Second { FIRST_LINE_2 } else { FIRST_LINE })?;
-        Ok(Writer { out, format, block: Vec::new(), items: 0, hash: first_hash(format) })
+    pub fn new(mut out: W) -> io::Result<Writer<W>> {
+        out.write_all(FIRST_LINE_2)?;
+        Ok(Writer { out, block: Vec::new(), items: 0, hash: first_hash(Format::Second) })
     }
 
     pub fn push(&mut self, item: &Item) -> io::Result<()> {
-        if item.needs_databases() && self.format == Format::First {
-            return Err(invalid(format!("{}: {DATABASES_OFF}", item.key)));
-        }
         if item.value.bytes() > ITEM_BYTES_MAX {
             let expected = format!("expected at most {ITEM_BYTES_MAX} bytes: shrink or delete it");
             return Err(invalid(format!("{}: {expected}", item.key)));
         }
-        if self.format == Format::First || !item.is_large() {
+        if !item.is_large() {
             return self.push_chunk(&Chunk { item: item.clone(), goes_on: false });
         }
         let mut values = item.value.chunks(VALUE_BYTES_MAX).peekable();
@@ -90,11 +85,6 @@ impl<W: Write> Writer<W> {
     }
 
     fn push_chunk(&mut self, chunk: &Chunk) -> io::Result<()> {
-        // Format 1 cannot divide a value, and the merged copies of two owners can fill a block.
-        if self.items > 0 && chunk.item.value.bytes() > BLOCK_BYTES_MAX / 2 {
-            self.end_block()?;
-        }
-
         chunk.put(&mut self.block);
         self.items += 1;
         let is_full = self.block.len() >= BLOCK_BYTES || self.items == BLOCK_ITEMS_MAX;
@@ -169,10 +159,6 @@ impl<R: Read> Reader<R> {
         }
     }
 
-    pub fn format(&self) -> Format {
-        self.format
-    }
-
     /// The bytes of the file that have been checked.
     pub fn offset(&self) -> u64 {
         self.offset
@@ -219,14 +205,6 @@ impl<R: Read> Reader<R> {
             return Err(invalid(format!("{text} {} bytes", self.read)));
         }
         Ok(bytes)
-    }
-}
-
-impl Format {
-    /// The earliest one for these items.
-    pub fn of(items: &[Item]) -> Format {
-        let is_plain = |item: &Item| !item.needs_databases() && !item.is_large();
-        if items.iter().all(is_plain) { Format::First } else { Format::Second }
     }
 }
 

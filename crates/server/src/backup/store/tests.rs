@@ -9,7 +9,7 @@ use super::*;
 const FORMAT_1: &[u8] = include_bytes!("../../../../../fuzz/corpus/store_backup/format-1");
 
 fn write(items: &[Item]) -> Vec<u8> {
-    let mut writer = Writer::new(Vec::new(), Format::of(items)).unwrap();
+    let mut writer = Writer::new(Vec::new()).unwrap();
     items.iter().for_each(|item| writer.push(item).unwrap());
     writer.finish().unwrap()
 }
@@ -43,7 +43,7 @@ fn a_value_that_no_reader_takes_is_not_written() {
     let key = Bytes::from(&b"huge"[..]).into();
     let item = Item { key, value: Value::Hash(fields.collect()), deadline_ms: None };
 
-    let mut writer = Writer::new(io::sink(), Format::Second).unwrap();
+    let mut writer = Writer::new(io::sink()).unwrap();
     let error = writer.push(&item).unwrap_err().to_string();
     assert!(error.contains("huge") && error.contains("shrink"), "{error}");
 }
@@ -59,7 +59,6 @@ fn format_1_stays_readable() {
         item(b"user", Value::Hash(vec![(of(b"name"), of(b"Ada"))]), Some(1)),
     ];
     assert_eq!(read(FORMAT_1).unwrap(), items);
-    assert_eq!(write(&items), FORMAT_1);
 }
 
 #[test]
@@ -108,9 +107,7 @@ fn random_bytes_behind_a_valid_hash_are_refused_or_read_whole() {
             [item(rng), item(rng)].map(|item| Chunk { item, goes_on: false }.encode()).concat();
         let at = rng.below(block.len() as u64) as usize;
         block[at] = rng.below(256) as u8;
-        let file = Writer { block, items: 1, ..Writer::new(Vec::new(), Format::Second).unwrap() }
-            .finish()
-            .unwrap();
+        let file = Writer { block, items: 1, ..Writer::new(Vec::new()).unwrap() }.finish().unwrap();
         let Ok(items) = read(&file) else { continue };
         assert_eq!(read(&write(&items)).unwrap(), items);
         accepted += 1;
@@ -126,7 +123,7 @@ fn a_large_value_spans_blocks_and_comes_back_as_one_item() {
     assert!(items[1].value.bytes() > BLOCK_BYTES_MAX && read(&write(&items)).unwrap() == items);
     let set = || Item { value: Value::Set(vec![long.clone()]), ..items[0].clone() };
     for next in [None, Some(Item { key: items[1].key.clone(), ..set() })] {
-        let mut writer = Writer::new(Vec::new(), Format::Second).unwrap();
+        let mut writer = Writer::new(Vec::new()).unwrap();
         writer.push_chunk(&Chunk { item: set(), goes_on: true }).unwrap();
         next.iter().for_each(|item| writer.push(item).unwrap());
         assert!(read(&writer.finish().unwrap()).unwrap_err().contains("damaged"));
@@ -138,15 +135,4 @@ fn other_files_are_named_as_what_they_are() {
     assert!(read(b"tidings store backup 3\n").unwrap_err().contains("later release"));
     assert!(read(b"tidings store backup 1\r\n").unwrap_err().contains("line ends"));
     assert!(read(b"").unwrap_err().contains("expected a file of"));
-}
-
-#[test]
-fn format_1_takes_the_merged_copies_of_two_owners_after_other_keys() {
-    let items = [2, 16].map(|count: u8| {
-        let value = Value::Set((0..count).map(|byte| vec![byte; 500_000].into()).collect());
-        Item { key: Bytes::from([count]).into(), value, deadline_ms: None }
-    });
-    let mut writer = Writer::new(Vec::new(), Format::First).unwrap();
-    items.iter().for_each(|item| writer.push(item).unwrap());
-    assert!(read(&writer.finish().unwrap()).unwrap() == items);
 }

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use tidings::Node;
 use tidings::services::PackedService;
 use tidings::threads;
 use tokio::runtime::Handle;
@@ -59,7 +58,7 @@ struct Wanted {
 }
 
 impl Saver {
-    pub(super) fn start(dir: &Path, saved: &Saved, node: Node, runtime: &Handle) -> Saver {
+    pub(super) fn start(dir: &Path, saved: &Saved, runtime: &Handle) -> Saver {
         let at = saved.at.unwrap_or_else(Timestamp::now);
         let wanted = Wanted { changes: Records::new(), at, made: None, is_closing: false };
         let (wanted, mut disk) = (Arc::new(Mutex::new(wanted)), Disk::new(dir));
@@ -70,11 +69,9 @@ impl Saver {
         runtime.spawn(async move {
             while revisions.changed().await.is_ok() {
                 let revision = *revisions.borrow_and_update();
-                // A downgrade is possible while a member is older, and finds only the whole file.
-                let is_mixed = node.query(|view, _| view.has_older_member()).await.unwrap_or(true);
                 let (changes, at, whole) = {
                     let mut wanted = locked(&wanted);
-                    (std::mem::take(&mut wanted.changes), wanted.at, wanted.is_closing || is_mixed)
+                    (std::mem::take(&mut wanted.changes), wanted.at, wanted.is_closing)
                 };
                 let attempt = threads::run(move || (disk.save(changes, at, whole), disk));
                 let (outcome, returned) = attempt.await;

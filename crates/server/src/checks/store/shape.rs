@@ -25,15 +25,12 @@ pub(super) struct Document<'a> {
     services: Vec<Packed<'a>>,
     /// Checks of the node.
     checks: Vec<StoredCheck<'a>>,
-    /// Release 0.1 does not start if it finds a check with TLS in the lists that it knows.
-    tls_services: Vec<Packed<'a>>,
-    tls_checks: Vec<StoredCheck<'a>>,
     /// Checks that were added to services from files.
     added_checks: Vec<StoredCheck<'a>>,
     /// The reasons for maintenance mode: that of the node, and those of services.
     maintenance: Option<&'a str>,
     maintained: BTreeMap<&'a str, &'a str>,
-    /// The services that come from Consul. Releases before 0.8 ignore this, and withdraw them.
+    /// The services that come from Consul.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mirrored: Vec<&'a str>,
 }
@@ -68,18 +65,11 @@ impl<'a> Document<'a> {
 
     fn add(&mut self, owner: &'a str, record: &'a Record) {
         let checks = record.checks.iter().map(Arc::as_ref);
-        let needs_tls = |check: &CheckDefinition| check.probe.needs_tls();
         match &record.service {
-            Some(service) if checks.clone().any(needs_tls) => {
-                self.tls_services.push(Packed { id: owner, service, checks: &record.checks });
-            }
             Some(service) => {
                 self.services.push(Packed { id: owner, service, checks: &record.checks });
             }
-            None if owner == NODE => checks.for_each(|check| {
-                let list = if needs_tls(check) { &mut self.tls_checks } else { &mut self.checks };
-                list.push(StoredCheck::new(check));
-            }),
+            None if owner == NODE => self.checks.extend(checks.map(StoredCheck::new)),
             None => {
                 self.added_checks.extend(checks.map(|check| StoredCheck {
                     service_id: Some(owner),
@@ -101,6 +91,7 @@ pub(super) fn apply(text: &[u8], saved: &mut Saved) -> Result<(), String> {
     for owner in fields.texts("replaces")? {
         records.remove(&owner);
     }
+    // Releases up to 0.8 have stored what uses TLS in lists of its own.
     for service in [fields.objects("services")?, fields.objects("tls_services")?].concat() {
         let Definition { service, checks } = Definition::read(&service, Source::Saved)?;
         let (id, checks) = (service.id.clone(), checks.into_iter().map(Arc::new).collect());

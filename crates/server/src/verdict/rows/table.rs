@@ -573,7 +573,7 @@ rows! {
     }
     VALUE_OVERSIZED = "value_oversized", Warning, Announced, Own, Keys {
         title: "concurrent writes have made a value too large",
-        cost: "writes that do not shrink it fail, and members before 0.6 may lack it",
+        cost: "writes that do not shrink it fail",
         remedy: "remove parts of that value, assign a shorter one, or delete the key. Then spread \
             such data over several keys",
     }

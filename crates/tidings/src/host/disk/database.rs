@@ -1,8 +1,8 @@
 //! The data file: a redb database with the tables `meta` (format, cluster, id, replaces) and `pairs`
 //! (the core's own).
 //!
-//! Format 2 differs from format 1 only in the entries that it may hold. The core says which one
-//! applies, so that releases which cannot read those entries refuse the file.
+//! Format 2 differs from format 1 only in the entries that it may hold. So the first commit
+//! only has to change the number.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,7 +14,7 @@ use redb::{Database, ReadableDatabase, TableDefinition};
 use tidings_files::Replacement;
 use tidings_files::database::{create, inspect};
 use tidings_proto::NodeId;
-use tidings_proto::state::disk::{self, FORMAT_KEY};
+use tidings_proto::state::disk::{self};
 
 use super::StoredPairs;
 use super::files::TEMP_FILE;
@@ -32,6 +32,7 @@ pub(crate) struct Stored {
     pub(crate) survey: PairSurvey,
     pub(super) id: NodeId,
     pub(super) replaces: Option<NodeId>,
+    format: u32,
     database: Database,
 }
 
@@ -76,6 +77,7 @@ impl Stored {
             id: NodeId(sized("id", get("id")?.unwrap_or_default())?),
             replaces: get("replaces")?.map(|id| sized("replaces", id)).transpose()?.map(NodeId),
             survey: PairSurvey::of(pairs(&database)?)?,
+            format: found,
             database,
         })
     }
@@ -111,6 +113,7 @@ pub(super) struct DataFile {
     database: Result<Database, Closed>,
     /// How long it took to open the file, which includes reading all of it.
     opening: Duration,
+    format: u32,
     /// The name of the cluster, if the file does not record it yet.
     unrecorded: Option<String>,
     /// Without entries, nothing shows that the name is right, so it is not recorded before them.
@@ -127,7 +130,7 @@ impl DataFile {
     pub(super) fn create(path: &Path, cluster: &str, id: NodeId) -> Result<(), DataDirFault> {
         let draft = Replacement::begin_as(path, TEMP_FILE)?;
         let meta = [
-            ("format", FIRST_FORMAT.to_le_bytes().to_vec()),
+            ("format", FORMAT.to_le_bytes().to_vec()),
             ("cluster", cluster.into()),
             ("id", id.0.to_vec()),
         ];
@@ -153,6 +156,7 @@ impl DataFile {
             path: path.to_owned(),
             database: Ok(database),
             opening,
+            format: stored.format,
             unrecorded: (stored.cluster.as_deref() != Some(cluster)).then(|| cluster.to_owned()),
             has_entries: stored.survey.has_entries,
         })
@@ -169,18 +173,16 @@ impl DataFile {
         identity: Option<NewIdentity>,
     ) -> Result<(), DataDirFault> {
         let mut meta = Vec::new();
+        meta.extend((self.format < FORMAT).then(|| ("format", FORMAT.to_le_bytes().to_vec())));
         if let Some((id, replaces)) = identity {
             meta.extend([("id", id.0.to_vec()), ("replaces", replaces.0.to_vec())]);
-        }
-        if let Some(marker) = changes.get(FORMAT_KEY) {
-            let format = if marker.is_some() { FORMAT } else { FIRST_FORMAT };
-            meta.push(("format", format.to_le_bytes().to_vec()));
         }
         self.has_entries = self.has_entries || changes.keys().any(|key| disk::is_entry(key));
         if let Some(cluster) = self.unrecorded.as_ref().filter(|_| self.has_entries) {
             meta.push(("cluster", cluster.clone().into_bytes()));
         }
         self.with_database(|database| write(database, &meta, changes))?;
+        self.format = FORMAT;
         self.unrecorded.take_if(|_| self.has_entries);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The file in which a node keeps what it knows about the Raft log. Older releases ignore it.
+//! The file in which a node keeps what it knows about the Raft log.
 
 use std::fs;
 use std::io;

@@ -27,8 +27,7 @@ use crate::errors::Error;
 use crate::kv::Keyspace;
 use crate::mutex::locked;
 
-/// The keyspace that holds external services. It is an ordinary one, so older releases replicate it
-/// and snapshots contain it.
+/// The keyspace that holds external services. It is an ordinary one, so snapshots contain it.
 pub const EXTERNAL_KEYSPACE: &str = tidings_proto::base::policy::EXTERNALS;
 
 /// Registers nodes that run no Tidings; see [`Services::external`](super::Services::external).

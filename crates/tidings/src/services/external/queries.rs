@@ -50,7 +50,7 @@ pub(super) fn key(id: &[u8]) -> Vec<u8> {
     [PREFIX, id].concat()
 }
 
-/// Every key of an external node has a tab. Older releases ignore a key without one.
+/// Every key of an external node has a tab. A key without one can therefore hold a query.
 pub(super) fn id_in(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(PREFIX).filter(|id| !id.contains(&b'\t'))
 }

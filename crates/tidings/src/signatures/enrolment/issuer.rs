@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tidings_proto::View;
-use tidings_proto::io::Status;
 use tidings_proto::trust::certificate::{AuthorityId, Grant, NodeCertificate};
 use tidings_proto::trust::delegation::Scope;
 use tidings_proto::trust::verifier::Verifier;
@@ -127,8 +126,8 @@ impl<'a> Issuer<'a> {
         self.issue(asked, services).await
     }
 
-    /// The answer to a host that has only its key. This goes on if an older member appears, or else
-    /// that member would end all enrolled hosts.
+    /// The answer to a host that has only its key. This goes on although the cluster forbids
+    /// enrolments, or else all enrolled hosts would end.
     pub async fn renew(&self, asked: &Application) -> Result<String, Denial> {
         // By a renewal at another issuer, a certificate would escape the revocation of its own.
         let held = claimed(&self.key, asked);
@@ -213,14 +212,13 @@ fn claimed(issuer: &SigningKey, asked: &Application) -> Option<NodeCertificate> 
 fn check_members(view: &View<'_>, scope: &Scope) -> Result<(), Denial> {
     for member in view.members() {
         let Some(proof) = view.facts(member.id).and_then(|it| it.proof.clone()) else { continue };
-        let fault = if !proof.knows_issuers && member.status != Status::Left {
-            "runs a release without issuers: upgrade it, or remove it with `tidings force-leave`"
-        } else if !proof.certificate.grant.roles.is_empty() && scope.covers(&member.name) {
-            "has roles, and the issuer covers its name: revoke the issuer, and make one with --except"
-        } else {
-            continue;
-        };
-        return Err(Denial::Unavailable(format!("the member {:?} {fault}", member.name)));
+        if !proof.certificate.grant.roles.is_empty() && scope.covers(&member.name) {
+            return Err(Denial::Unavailable(format!(
+                "the member {:?} has roles, and the issuer covers its name: revoke the issuer, and \
+                 make one with --except",
+                member.name
+            )));
+        }
     }
     Ok(())
 }

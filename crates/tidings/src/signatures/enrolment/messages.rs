@@ -25,7 +25,7 @@ pub struct Application {
     pub(crate) wall_ms: u64,
     /// Empty if the host has none yet.
     pub(crate) certificate: Vec<u8>,
-    /// Such a host ignores the revocations in an answer. Releases before 0.6 do not tell.
+    /// Such a host ignores the revocations in an answer.
     pub(crate) has_authorities: bool,
 }
 

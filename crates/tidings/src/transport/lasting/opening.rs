@@ -1,5 +1,5 @@
-//! The exchange with which a lasting stream begins. Both messages are packets with one frame, so an
-//! older release answers with an empty packet, and another cluster is noticed as usual.
+//! The exchange with which a lasting stream begins. Both messages are packets with one frame, so
+//! another cluster is noticed as usual.
 
 use std::io::{self, ErrorKind};
 
@@ -77,7 +77,7 @@ impl Verdict {
         };
         let verdict = match Frames::new(frames).next() {
             Some(Ok((kind::STREAM_VERDICT, [verdict, ..]))) => *verdict,
-            _ => return Err(older_release()),
+            _ => return Err(io::Error::other("it has not answered the opening of the stream")),
         };
         let is = |known: Verdict| verdict == known as u8;
         let (kind, text) = match verdict {
@@ -94,10 +94,6 @@ impl Verdict {
         };
         Err(io::Error::new(kind, text))
     }
-}
-
-pub(crate) fn older_release() -> io::Error {
-    io::Error::other("it runs a release without lasting streams: upgrade it")
 }
 
 fn sealed(cluster: &HashKey, me: NodeId, kind: u8, body: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {

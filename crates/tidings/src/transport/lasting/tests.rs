@@ -119,12 +119,14 @@ async fn a_starting_node_is_busy_and_does_not_deny_its_protocols() {
 }
 
 #[test]
-fn the_empty_answer_of_an_older_release_is_a_refusal() {
+fn an_empty_answer_is_a_refusal() {
     let (cluster, mut answer) = (HashKey::for_cluster("c"), Vec::new());
     packet::begin(&mut answer, &cluster, crate::NodeId::from_u128(1));
     packet::seal(&mut answer, 0, &cluster);
     let refused = Verdict::read(&answer, &cluster).unwrap_err();
-    assert!(refused.kind() != ErrorKind::Unsupported && refused.to_string().contains("upgrade"));
+    assert!(
+        refused.kind() != ErrorKind::Unsupported && refused.to_string().contains("not answered")
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,4 @@
-//! The work that the example `encryption_cost` measures. That example is part of earlier releases,
-//! so it must compile with the default features.
+//! The work that the example `encryption_cost` measures. It needs only the default features.
 
 use tidings_proto::NodeId;
 use tidings_proto::base::hash::HashKey;

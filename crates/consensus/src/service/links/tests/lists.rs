@@ -50,25 +50,22 @@ fn watch(links: &Links, index: u64) -> impl Future<Output = Reply> + use<> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_travels_once_unless_the_caller_is_old_and_each_reader_gets_its_own_reply() {
+async fn a_list_travels_once_and_each_reader_gets_its_own_reply() {
     let list = keys([40_000, 0, 16_384].into_iter().chain(0..200));
-    for (is_old, copies) in [(false, 1), (true, 12)] {
-        let (links, peer) = linked_to_list(&list);
-        peer.has_old_caller.store(is_old, SeqCst);
+    let (links, peer) = linked_to_list(&list);
 
-        let mut replies = join_all((0..11).map(|index| watch(&links, index))).await;
-        replies.push(watch(&links, 11).await);
-        assert!(replies.into_iter().eq((0..12).map(|index| found(&list, index))));
-        assert_eq!(peer.bytes.load(SeqCst) / list.encode().len(), copies);
+    let mut replies = join_all((0..11).map(|index| watch(&links, index))).await;
+    replies.push(watch(&links, 11).await);
+    assert!(replies.into_iter().eq((0..12).map(|index| found(&list, index))));
+    assert_eq!(peer.bytes.load(SeqCst) / list.encode().len(), 1);
 
-        sleep(BEAT * 100).await;
-        assert!(watch(&links, 0).await == found(&list, 0));
-        assert_eq!(peer.streams.load(SeqCst), 1);
-    }
+    sleep(BEAT * 100).await;
+    assert!(watch(&links, 0).await == found(&list, 0));
+    assert_eq!(peer.streams.load(SeqCst), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn sessions_reach_new_and_old_callers() {
+async fn a_long_list_of_sessions_arrives() {
     let mut state = State::with(&[""]);
     for id in 0..200 {
         state.next(create(id, 0, Behavior::Release)).unwrap();
@@ -78,18 +75,14 @@ async fn sessions_reach_new_and_old_callers() {
     let found = Found::Sessions(Sessions { index: 7, sessions, age: Appended(None) });
     let expected = Ok(Answer::Found { found, changed: true });
 
-    for is_old in [false, true] {
-        let reply = expected.clone();
-        let (links, peer) = linked_to(move |_| reply.clone());
-        peer.has_old_caller.store(is_old, SeqCst);
-        assert!(watch(&links, 0).await == expected);
-    }
+    let reply = expected.clone();
+    let (links, _) = linked_to(move |_| reply.clone());
+    assert!(watch(&links, 0).await == expected);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_short_call_overtakes_a_thousand_listings() {
-    let (links, peer) = linked_to_list(&keys([20_000]));
-    peer.has_old_caller.store(true, SeqCst);
+    let (links, peer) = linked_to(|wait| found(&keys([20_000]), wait.index));
     let _watches: Vec<_> = (0..1000).map(|index| watch(&links, index)).collect();
     let count_calls = || links.call("peer", Lane::Forwarding, &Request::Hello).within(BEAT);
 

@@ -20,12 +20,6 @@ impl ClusterSearch {
         }
     }
 
-    pub(crate) fn on_earlier_release(&mut self, addr: SocketAddr) {
-        if let Some(contact) = self.contact(addr) {
-            contact.is_earlier_release = true;
-        }
-    }
-
     /// The answer from this address has decided nothing.
     pub(crate) fn on_undecided(&mut self, addr: SocketAddr) {
         self.on_answer(addr, LastAnswer::Nothing);
@@ -63,7 +57,7 @@ impl ClusterSearch {
         let is_free = !self.has_list && !self.is_receiving_list(now);
         let began = match self.transfer {
             Some(transfer) if transfer.from == from => transfer.began,
-            _ if is_free => now, // an earlier release sends its list unasked
+            _ if is_free => now,
             // On a slow link, no list would ever be complete if a later one ended it.
             _ => return !self.has_list && self.wanted_of(from) == WantedAnswer::List,
         };

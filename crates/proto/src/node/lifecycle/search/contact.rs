@@ -23,8 +23,6 @@ pub(super) struct SearchContact {
     pub wanted: WantedAnswer,
     pub lists_asked: u32,
     pub has_timed_out: bool,
-    /// It has answered as a release does that calls nobody back.
-    pub is_earlier_release: bool,
 }
 
 /// A seed may lead to any cluster, but another address only to this node's own.
@@ -99,7 +97,6 @@ impl SearchContact {
             wanted: WantedAnswer::Status,
             lists_asked: 0,
             has_timed_out: false,
-            is_earlier_release: false,
         }
     }
 

@@ -63,8 +63,8 @@ impl Roster {
         self.members.get(self.passed).copied()
     }
 
-    /// How much the upcoming member matters. The lowest ones are those that earlier releases ask,
-    /// and the node that bootstraps takes their state.
+    /// How much the upcoming member matters. The node that bootstraps takes the state of the lowest
+    /// ones.
     pub(super) fn weight_of_upcoming(&self, me: NodeId) -> Option<Weight> {
         let is_required = self.passed < PARALLEL_MAX || self.upcoming()?.id < me;
         self.upcoming().map(|_| if is_required { Weight::Required } else { Weight::Optional })

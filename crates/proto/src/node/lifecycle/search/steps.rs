@@ -181,9 +181,8 @@ impl ClusterSearch {
         let is_source = situation.lowest.is_none()
             || self.serves_newcomer
             || !self.roster.contains(contact.addr);
-        let never_calls = contact.is_earlier_release && situation.lowest == Some(admission.id);
 
-        let gathers = contact.weight == Weight::Required && is_source || never_calls;
+        let gathers = contact.weight == Weight::Required && is_source;
         let is_wanted = gathers && situation.own == PeerState::Searching;
         (is_wanted || admission.peer == PeerState::Synced).then_some(admission)
     }

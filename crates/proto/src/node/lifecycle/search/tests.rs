@@ -262,17 +262,3 @@ fn a_node_that_has_met_nobody_waits_for_each_timeout() {
     node.search.on_failed(member(21).addr, JoinFailure::Timeout);
     assert!(node.may_bootstrap());
 }
-
-#[test]
-fn a_lowest_member_of_an_earlier_release_is_asked_in_each_round() {
-    let mut node = Searcher::new(50, 100, 9);
-    node.meet(|_| true);
-    node.now += ROUND;
-    assert_eq!(node.steps(), []);
-
-    node.search.on_earlier_release(member(1).addr);
-    for _ in 0..3 {
-        node.now += PAUSE_MAX;
-        assert_eq!(node.steps(), [SearchStep::Download(member(1))]);
-    }
-}

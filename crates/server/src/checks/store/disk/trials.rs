@@ -57,7 +57,6 @@ fn comparable(mut records: Records) -> Records {
             service.connect.truncate(1);
             *packed = PackedService::new(&service);
         }
-        record.checks.sort_by_key(|check| check.probe.needs_tls());
         for check in &mut record.checks {
             let CheckDefinition { probe, interval, timeout, deregister_after, .. } =
                 Arc::make_mut(check);

@@ -136,5 +136,5 @@ fn a_challenge_that_says_that_its_server_signs_lists_the_same_keys() {
     assert!(signing.signs() && !silent.signs() && !signing.accepts_plain());
     assert!(signing.keys().eq(silent.keys()));
     let (first, rest) = signing.bytes.split_first_chunk().unwrap();
-    assert_eq!(Challenge::rest(first), rest.len(), "an earlier release reads all of it");
+    assert_eq!(Challenge::rest(first), rest.len());
 }
