@@ -19,11 +19,11 @@ use tidings_store::transaction::{Action, Reservation, Revision, Transacted, Tran
 use super::drafts::{Drafts, Name, Reach, Setting};
 use super::errors::{self, Cause, Code, Failure, Outcome, over_limit, plain};
 use super::excerpts::Want;
+use super::group::transacted;
 use super::jobs::{Job, Ran};
 use super::keys;
 use super::session::{Server, Session};
 use super::shape::check_values;
-use super::window::transacted;
 
 /// A job fails, without any effect, if it has waited or lost to other writers for so long.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -183,6 +183,13 @@ fn results_in(reply: Reply, steps: usize) -> Option<VecDeque<StepResult>> {
     }
 }
 
+pub(super) fn transacted(reply: Reply) -> Transacted {
+    match reply {
+        Reply::Transacted(transacted) => transacted,
+        _ => unreachable!("a transaction gets `Reply::Transacted`"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tidings_store::Bytes;

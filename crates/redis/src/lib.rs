@@ -9,7 +9,7 @@
 //! | `connection` | Reads `requests` and writes `replies` to its `output`, within its `turns` and the `budget` of memory. |
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
 //! | `abandonment`, `flushing` | Keep the commands of a client that has given up, and a flush, from undoing later writes. |
-//! | `group` | Sends several operations of one slot together. |
+//! | `gathering`, `group` | Run the steps of a command with several keys, and send those of one slot together. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
 //! | `scripts`, `texts`, `workers` | Run scripts, keep their texts, and give them threads. |
 //! | `sorted`, `ranking`, `combining` | The commands for sorted sets, and their replies. |
@@ -41,6 +41,7 @@ mod errors;
 mod excerpts;
 mod flush;
 mod flushing;
+mod gathering;
 mod group;
 mod hub;
 mod identity;

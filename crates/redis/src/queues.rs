@@ -24,8 +24,8 @@ const BATCH_MAX: usize = 64;
 const QUEUES_MAX: usize = 16;
 
 /// Those of all connections of one port. A queue is here while a task serves it.
-#[derive(Default)]
-pub(super) struct Queues(Mutex<BTreeMap<QueueId, Queue>>);
+#[derive(Clone, Default)]
+pub(super) struct Queues(Arc<Mutex<BTreeMap<QueueId, Queue>>>);
 
 /// The slot, and a number.
 type QueueId = (u16, u64);
@@ -46,45 +46,41 @@ struct Waiting {
 
 pub(super) type RunningJob = Pin<Box<dyn Future<Output = Ended> + Send>>;
 
-/// The job begins at once. One without a slot begins when it is awaited.
-pub(super) fn start(session: &Session, slot: Option<u16>, job: Job) -> RunningJob {
-    if let Some(steps) = job.parts.iter().map(Part::step).collect::<Option<Vec<_>>>() {
-        let writes = steps.iter().any(|(_, action)| action.writes());
-        let reply = Caller::of(session).send(&session.server, job.guards, steps, None);
-
-        return Box::pin(async move {
-            let Transacted { verdict, copies } = reply.await?;
-            let Verdict::Ran(results) = verdict else { return Ok(None) };
-            let mut ran = Ran { copies: writes.then_some(copies), ..Ran::default() };
-            results.into_iter().for_each(|result| ran.push(result.map_err(Failure::from)));
-            Ok(Some(ran))
-        });
-    }
-
-    let Some(slot) = slot else {
-        let (server, queued) =
-            (Arc::clone(&session.server), queued(session, Reach::FirstSlot, job));
-        return Box::pin(async move { commit_alone(&server, queued).await });
-    };
-    enqueue(session, slot, job)
-}
-
-/// The jobs that a connection enqueues in one slot run in that order, and share their commits.
-pub(super) fn enqueue(session: &Session, slot: u16, job: Job) -> RunningJob {
-    let (ended, result) = oneshot::channel();
-    let queued = queued(session, Reach::Slot(slot), job);
-    let waiting = Waiting { queued, connection: session.id, ended };
-    if let Some(new) = session.server.queues.push(slot, waiting) {
-        tokio::spawn(serve(Arc::clone(&session.server), new));
-    }
-    Box::pin(async { result.await.map_err(|_| errors::STOPPED)? })
-}
-
-fn queued(session: &Session, reach: Reach, job: Job) -> Arc<Queued> {
-    Arc::new(Queued { job, caller: Caller::of(session), reach, since: Instant::now() })
-}
-
 impl Queues {
+    /// The job begins at once. One without a slot begins when it is awaited.
+    pub(super) fn start(&self, session: &Session, slot: Option<u16>, job: Job) -> RunningJob {
+        if let Some(steps) = job.parts.iter().map(Part::step).collect::<Option<Vec<_>>>() {
+            let writes = steps.iter().any(|(_, action)| action.writes());
+            let reply = Caller::of(session).send(&session.server, job.guards, steps, None);
+
+            return Box::pin(async move {
+                let Transacted { verdict, copies } = reply.await?;
+                let Verdict::Ran(results) = verdict else { return Ok(None) };
+                let mut ran = Ran { copies: writes.then_some(copies), ..Ran::default() };
+                results.into_iter().for_each(|result| ran.push(result.map_err(Failure::from)));
+                Ok(Some(ran))
+            });
+        }
+
+        let Some(slot) = slot else {
+            let (server, queued) =
+                (Arc::clone(&session.server), queued(session, Reach::FirstSlot, job));
+            return Box::pin(async move { commit_alone(&server, queued).await });
+        };
+        self.enqueue(session, slot, job)
+    }
+
+    /// The jobs that a connection enqueues in one slot run in that order, and share their commits.
+    pub(super) fn enqueue(&self, session: &Session, slot: u16, job: Job) -> RunningJob {
+        let (ended, result) = oneshot::channel();
+        let queued = queued(session, Reach::Slot(slot), job);
+        let waiting = Waiting { queued, connection: session.id, ended };
+        if let Some(new) = self.push(slot, waiting) {
+            tokio::spawn(serve(Arc::clone(&session.server), self.clone(), new));
+        }
+        Box::pin(async { result.await.map_err(|_| errors::STOPPED)? })
+    }
+
     /// Returns the queue if it is new.
     fn push(&self, slot: u16, job: Waiting) -> Option<QueueId> {
         let names = job.queued.job.names();
@@ -130,8 +126,8 @@ impl Queues {
 }
 
 /// A send fails only if the client has left.
-async fn serve(server: Arc<Server>, id: QueueId) {
-    while let Some(jobs) = server.queues.next_batch(id) {
+async fn serve(server: Arc<Server>, queues: Queues, id: QueueId) {
+    while let Some(jobs) = queues.next_batch(id) {
         let batch = Vec::from_iter(jobs.iter().map(|job| Arc::clone(&job.queued)));
         match commit(&server, &batch).await {
             Ok(all) => jobs.into_iter().zip(all).for_each(|(job, ran)| _ = job.ended.send(Ok(ran))),
@@ -144,6 +140,10 @@ async fn serve(server: Arc<Server>, id: QueueId) {
             Err(why) => jobs.into_iter().for_each(|job| _ = job.ended.send(Err(why.clone()))),
         }
     }
+}
+
+fn queued(session: &Session, reach: Reach, job: Job) -> Arc<Queued> {
+    Arc::new(Queued { job, caller: Caller::of(session), reach, since: Instant::now() })
 }
 
 async fn commit_alone(server: &Arc<Server>, queued: Arc<Queued>) -> Ended {

@@ -42,6 +42,7 @@ pub struct Setup {
 #[derive(Clone)]
 pub struct Service {
     server: Arc<Server>,
+    queues: Queues,
     traffic: Arc<CommandTraffic>,
 }
 
@@ -62,7 +63,6 @@ impl Service {
             #[cfg(feature = "scripts")]
             texts,
             workers: Workers::default(),
-            queues: Queues::default(),
             ring: node.ring(),
             store: node.store(),
             node,
@@ -84,7 +84,7 @@ impl Service {
 
         server.store.runtime().spawn(raise_alarms(Arc::clone(&server)));
         let traffic = Arc::new(CommandTraffic::new(&traffic));
-        Ok(Service { server, traffic })
+        Ok(Service { server, queues: Queues::default(), traffic })
     }
 
     /// Returns when the connection has ended. Call this on the runtime of the store.
@@ -93,7 +93,8 @@ impl Service {
         let session = Session::new(self.server, id, local, from, stream.secured());
         let (input, output) = tokio::io::split(stream);
         let output = Output::new(output, &session);
-        connection::serve(input, Pipeline::new(session, output, self.traffic), activity).await;
+        let pipeline = Pipeline::new(session, output, self.queues, self.traffic);
+        connection::serve(input, pipeline, activity).await;
     }
 
     pub(super) fn connections_max(&self) -> usize {

@@ -31,7 +31,6 @@ use super::identity::Identity;
 use super::key_count::KeyCount;
 use super::logins::Gate;
 use super::ports::KnownPorts;
-use super::queues::Queues;
 use super::refusals::{self, Refusal};
 use super::replies::Replies;
 use super::users::DEFAULT;
@@ -48,7 +47,6 @@ pub(super) struct Server {
     pub(super) store: Store,
     pub(super) ring: Ring,
     pub(super) mode: RedisMode,
-    pub(super) queues: Queues,
     pub(super) workers: Workers,
     #[cfg(feature = "scripts")]
     pub(super) texts: Arc<super::texts::Texts>,

@@ -12,6 +12,7 @@ use super::arguments::only_slot;
 use super::errors::{self, Code, Failure, Outcome, over_limit};
 use super::identity::{AuditedWrite, Identity};
 use super::jobs::{Ended, Job, Part, Ran};
+use super::queues::Queues;
 use super::refusals::Refusal;
 use super::replies::Replies;
 use super::session::Session;
@@ -19,7 +20,7 @@ use super::several::{self, Answer};
 use super::shape::check_values;
 use super::table::{Run, Spec};
 use super::window::WIDTH;
-use super::{batches, pubsub, queues};
+use super::{batches, pubsub};
 
 /// So many slots of a batch are read at once, because their results can be large.
 const READS_AT_ONCE: usize = 16;
@@ -53,6 +54,7 @@ pub(super) enum Ticket {
 /// Runs a script or a move outside a transaction.
 pub(super) async fn run_one(
     session: &mut Session,
+    queues: &Queues,
     spec: &'static Spec,
     arguments: &[Bytes],
     replies: &mut Replies,
@@ -60,7 +62,7 @@ pub(super) async fn run_one(
     session.require_order(spec.name, None)?;
     let mut slots = Slots::default();
     let ticket = slots.add(session, &session.identity, spec, arguments, replies.is_resp3).await?;
-    slots.run(session).await?;
+    slots.run(session, queues).await?;
     slots.write(ticket, session, replies)
 }
 
@@ -138,7 +140,7 @@ impl Slots {
     }
 
     /// Returns false if a guard has failed. After a failure, no further job begins.
-    pub(super) async fn run(&mut self, session: &mut Session) -> Outcome<bool> {
+    pub(super) async fn run(&mut self, session: &mut Session, queues: &Queues) -> Outcome<bool> {
         // The store would refuse such a job only after others have written.
         let bytes = self.jobs.values().map(|(job, _)| job.step_bytes).max().unwrap_or(0);
         if bytes > TRANSACTION_BYTES_MAX {
@@ -161,7 +163,7 @@ impl Slots {
             }
 
             let width = if budget.is_spent() { 1 } else { full_width };
-            let start = |(slot, (job, audited))| (slot, queues::start(session, slot, job), audited);
+            let start = |(slot, (job, audited))| (slot, queues.start(session, slot, job), audited);
             let started =
                 Vec::from_iter((0..width).map_while(|_| self.jobs.pop_first()).map(start));
             for (slot, ended, audited) in started {

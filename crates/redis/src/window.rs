@@ -10,10 +10,10 @@ use std::task::{Context, Poll};
 
 use tidings::store::Pending;
 use tidings_store::Bytes;
-use tidings_store::io::{Copies, Entry, Lifetime, Reply};
+use tidings_store::io::{Copies, Entry, Lifetime};
 use tidings_store::record::Selection;
 use tidings_store::slot::slot_of;
-use tidings_store::transaction::{Action, Transacted, Yield};
+use tidings_store::transaction::{Action, Yield};
 use tokio::sync::oneshot;
 
 use super::budget::ReadsAhead;
@@ -21,7 +21,7 @@ use super::errors::{self, Outcome};
 use super::group::{Group, StepResult, command, yielded};
 use super::identity::AuditedWrite;
 use super::jobs::{Ended, Job};
-use super::queues::{self, RunningJob};
+use super::queues::{Queues, RunningJob};
 use super::session::Session;
 
 /// A connection with so many operations under way waits for the oldest.
@@ -29,10 +29,8 @@ pub(super) const WIDTH: usize = 64;
 /// A step with more elements or fields may need several requests, so it joins no job.
 const NAMES_IN_JOB_MAX: usize = 16;
 
-pub(super) const WHOLE: Action = Action::Select(Selection::Whole);
-
-/// A script or a transaction, and where its result goes.
-pub(super) type WaitingJob = Box<(Job, oneshot::Sender<Ended>)>;
+/// A script or a transaction, where its result goes, and where it waits for its commit.
+pub(super) type WaitingJob = Box<(Job, oneshot::Sender<Ended>, Queues)>;
 
 /// `T` is what the caller needs to know when an operation has ended.
 pub(super) struct Window<T> {
@@ -254,11 +252,17 @@ impl<T> Window<T> {
             }
 
             if self.started[place].waits() {
-                let has_job = (self.slot_from(place).take_while(|started| started.fits_job()))
-                    .any(|started| matches!(started.state, State::Unstarted(_)));
-                match has_job {
-                    true => self.begin_jobs(place, session),
-                    false => self.send_steps(place, session),
+                let queues = self
+                    .slot_from(place)
+                    .take_while(|started| started.fits_job())
+                    .find_map(|started| match &started.state {
+                        State::Unstarted(job) => Some(job.2.clone()),
+                        _ => None,
+                    });
+
+                match queues {
+                    Some(queues) => self.begin_jobs(place, session, &queues),
+                    None => self.send_steps(place, session),
                 }
             }
             if self.poll_at(place, cx, session).is_pending() || self.started[place].reads_on() {
@@ -317,13 +321,13 @@ impl<T> Window<T> {
     }
 
     /// Steps beside a script or a transaction become jobs too, so that all share one commit.
-    fn begin_jobs(&mut self, first: usize, session: &Session) {
+    fn begin_jobs(&mut self, first: usize, session: &Session, queues: &Queues) {
         let count = self.slot_from(first).take_while(|it| it.fits_job()).count();
         self.unsent -= count;
         for Started { key, slot, state, .. } in self.slot_from(first).take(count) {
             let begin = |job| match count {
-                1 => queues::start(session, Some(*slot), job),
-                _ => queues::enqueue(session, *slot, job),
+                1 => queues.start(session, Some(*slot), job),
+                _ => queues.enqueue(session, *slot, job),
             };
             *state = State::Running(match std::mem::replace(state, State::Grouped) {
                 State::Unsent(action) => {
@@ -390,13 +394,6 @@ impl<T> Started<T> {
     fn other(slot: u16, state: State, note: T, place: Option<ReadsAhead>) -> Started<T> {
         let (key, kind) = (Bytes::default(), Kind::Other);
         Started { key, slot, command: None, kind, state, note, audited: None, _place: place }
-    }
-}
-
-pub(super) fn transacted(reply: Reply) -> Transacted {
-    match reply {
-        Reply::Transacted(transacted) => transacted,
-        _ => unreachable!("a transaction gets `Reply::Transacted`"),
     }
 }
 

@@ -44,9 +44,9 @@ const LAYERS: &[(&str, &str)] = &[
          < abandonment arguments flushing ports requests workers \
          < reading < ranking < shape < refusals < keys users < logins sorted \
          < identity rechecking texts < hub \
-         < session < group pubsub < acl cluster info table window < sets traffic < scan several \
-         < excerpts flush < drafts < combining < moves < scripts < jobs < committing < queues \
-         < backlog < stages < slots < pipeline < connection < service",
+         < session < group output pubsub < acl cluster info table < sets traffic < several \
+         < excerpts flush < drafts < combining < moves < scripts < jobs < batches committing \
+         < queues < window < gathering scan < slots < pipeline < connection < service",
     ),
     (
         "crates/cli/src",

@@ -8,11 +8,12 @@ use super::{Awaited, Pipeline};
 use crate::arguments::only_slot;
 use crate::budget::FREE_BYTES;
 use crate::errors::{self, Outcome};
+use crate::gathering::Gathered;
 use crate::identity::AuditedWrite;
 use crate::jobs::Ended;
 use crate::pubsub::Verb;
 use crate::replies::Replies;
-use crate::several::{self, Gathered};
+use crate::several;
 use crate::slots::{Slots, Ticket};
 use crate::table::{Run, Spec};
 use crate::window::WIDTH;
@@ -120,7 +121,8 @@ impl Pipeline {
         let before = std::mem::take(&mut self.held);
         let deferred = Deferred { before, slot, tickets, audited, ended };
 
-        let mut entry = (Box::new((job, sender)), self.note(Awaited::Job(Box::new(deferred))));
+        let job = Box::new((job, sender, self.queues.clone()));
+        let mut entry = (job, self.note(Awaited::Job(Box::new(deferred))));
         while let Some(refused) = self.window.start_job(&self.session, slot, entry) {
             entry = refused;
             self.finish_oldest().await;

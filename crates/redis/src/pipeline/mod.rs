@@ -18,13 +18,14 @@ use self::deferred::Deferred;
 use self::multi::{Multi, State};
 use super::arguments::{integer, keyword};
 use super::errors::{self, Failure, Outcome, plain};
+use super::gathering::{self, Gathered};
 use super::group::is_plain;
 use super::keys::{self, Call};
 use super::output::Output;
+use super::queues::Queues;
 use super::refusals::Refusal;
 use super::replies::Replies;
 use super::session::Session;
-use super::several::Gathered;
 use super::shape::Shape;
 use super::table::{self, Control, Each, Run, Spec};
 use super::traffic::{Begun, CommandTraffic};
@@ -41,6 +42,7 @@ pub(super) struct Pipeline {
     /// Replies that follow all those of the window.
     held: Replies,
     multi: Multi,
+    queues: Queues,
     traffic: Arc<CommandTraffic>,
 }
 
@@ -57,7 +59,12 @@ enum Awaited {
 }
 
 impl Pipeline {
-    pub(super) fn new(session: Session, output: Output, traffic: Arc<CommandTraffic>) -> Pipeline {
+    pub(super) fn new(
+        session: Session,
+        output: Output,
+        queues: Queues,
+        traffic: Arc<CommandTraffic>,
+    ) -> Pipeline {
         let (replies, window) = (Replies::default(), Window::new());
         Pipeline {
             session,
@@ -67,6 +74,7 @@ impl Pipeline {
             held: Replies::default(),
             multi: Multi::default(),
             output,
+            queues,
             traffic,
         }
     }
@@ -273,13 +281,13 @@ impl Pipeline {
             Run::Session(run) => run(session, arguments, replies),
             Run::Pure(run) => run(arguments, replies),
             Run::Key(_) | Run::Keys(_) | Run::Sets(_) | Run::Sintercard => {
-                Box::pin(several::run(session, spec.run, arguments, replies)).await
+                Box::pin(gathering::run(session, spec.run, arguments, replies)).await
             }
             Run::Move(_) | Run::Eval { .. } => {
-                Box::pin(slots::run_one(session, spec, arguments, replies)).await
+                Box::pin(slots::run_one(session, &self.queues, spec, arguments, replies)).await
             }
             Run::Pubsub(verb) => Box::pin(pubsub::run(session, verb, arguments, replies)).await,
-            Run::Getex => Box::pin(several::getex(session, arguments, replies)).await,
+            Run::Getex => Box::pin(gathering::getex(session, arguments, replies)).await,
             Run::Scan => Box::pin(scan::run(session, arguments, replies)).await,
             Run::AllKeys => Box::pin(scan::keys(session, &arguments[0], replies)).await,
             Run::Flush { is_all } => {

@@ -8,10 +8,10 @@ use tidings_store::transaction::{Action, Revision};
 use super::Pipeline;
 use crate::budget::{FREE_BYTES, Share};
 use crate::errors::{self, Code, Outcome, discarded, over_limit, plain};
+use crate::gathering;
 use crate::pubsub::{self, Verb};
 use crate::refusals::Refusal;
 use crate::session::Session;
-use crate::several;
 use crate::slots::{self, Slots, Ticket};
 use crate::table::{Control, Run, Spec};
 
@@ -102,7 +102,7 @@ impl Multi {
                 )));
             }
             self.hold(session, std::slice::from_ref(bytes))?;
-            let seen = several::one(session, bytes, Action::Watch).await?;
+            let seen = gathering::one(session, bytes, Action::Watch).await?;
             self.watched.push((key, seen.revision.ok_or(errors::MISFIT)?));
         }
         Ok(())
@@ -237,7 +237,10 @@ impl Pipeline {
 
         self.output.flush(&mut self.replies).await;
         let tickets = match self.session.abandonment.check().and(planned) {
-            Ok(tickets) => slots.run(&mut self.session).await.map(|holds| holds.then_some(tickets)),
+            Ok(tickets) => slots
+                .run(&mut self.session, &self.queues)
+                .await
+                .map(|holds| holds.then_some(tickets)),
             Err(why) => Err(why),
         };
         if tickets.is_err() {

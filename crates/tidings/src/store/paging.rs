@@ -43,10 +43,10 @@ enum Attempt {
 }
 
 /// These exist for the agent, so any release may change them.
-#[doc(hidden)]
 impl Store {
     /// Reads the rest of an entry that a scan, [`Operation::Get`] or [`Selection::Whole`] has
     /// yielded. With strict majorities, the result is one state of the value.
+    #[doc(hidden)]
     pub async fn whole(
         &self,
         key: &Key,
@@ -56,6 +56,7 @@ impl Store {
         self.whole_by(|command| self.send(command), key, entry, level).await
     }
 
+    #[doc(hidden)]
     pub async fn whole_by(
         &self,
         send: impl Fn(Command) -> Pending,
@@ -70,6 +71,7 @@ impl Store {
     }
 
     /// The same for a backup, which must neither delay writers nor fail because of them.
+    #[doc(hidden)]
     pub async fn pages(&self, key: &Key, entry: Option<Entry>) -> Result<Option<Entry>, Error> {
         let (send, level) = (|command| self.send(command), Level::default());
         self.read_rest(PagedRead { send, key, level, promise: Promise::StableElements }, entry)
@@ -92,8 +94,8 @@ impl Store {
                 Attempt::Whole(entry) => return Ok(entry),
                 Attempt::Pages(last, earlier) => {
                     // The caller may be on the thread of the store, and sorting can take a second.
-                    let whole = crate::threads::run(move || joined(last, earlier));
-                    return Ok(self.node.hosted(whole).await);
+                    let join = move || joined(last, earlier);
+                    return Ok(self.node.hosted(crate::threads::run(join)).await);
                 }
                 Attempt::Changed if restarts == RESTARTS_MAX => break,
                 Attempt::Changed if read.promise == Promise::StableElements => {
