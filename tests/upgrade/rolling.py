@@ -154,7 +154,7 @@ class Upgrade:
 
     def check_commands(self, binary):
         """The command line of one release can read from the agents of the other."""
-        for words in ["members", "status", "keys", "services", "anomalies", "why a", "kv list", "flag list",
+        for words in ["members", "status", "keyring list", "services", "anomalies", "why a", "kv list", "flag list",
                       "consensus status", "consensus locks", "ring status", "ring plan"]:
             call([binary, "--http-addr", self.agents[0].http, *words.split()], stdout=subprocess.DEVNULL)
 

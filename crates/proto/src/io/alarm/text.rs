@@ -171,9 +171,7 @@ impl Alarm {
             Alarm::StateFault { peer } => {
                 write!(f, "same version vector as {peer} but different entries: comparing all")
             }
-            Alarm::OlderRelease { from } => {
-                write!(f, "{from} runs a release that is too old: upgrade it")
-            }
+            Alarm::OlderRelease { from } => write!(f, "{from} runs too old a release: upgrade it"),
             Alarm::Unreadable { records } => write!(f, "skipped {records} damaged records on disk"),
             Alarm::DiskFailed => {
                 f.write_str("the data directory refused a write: writes are refused")

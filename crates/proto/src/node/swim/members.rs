@@ -390,10 +390,18 @@ impl SwimCx<'_> {
     ) {
         // A member that only the disk knew may still run its old release.
         let latest = Arc::clone(facts.as_ref().unwrap_or(self.swim.table.facts(slot)));
-        if precedence.standing.is_live() && self.is_too_old(&latest) {
-            return;
+        if !(precedence.standing.is_live() && self.is_too_old(&latest)) {
+            self.install_admitted(slot, facts, precedence, trail);
         }
+    }
 
+    fn install_admitted(
+        &mut self,
+        slot: Slot,
+        facts: Option<Arc<Facts>>,
+        precedence: Precedence,
+        trail: Option<Provenance>,
+    ) {
         let now = self.env.now.mono;
         let was = self.swim.state_before(slot);
         let is_short = facts.is_none();

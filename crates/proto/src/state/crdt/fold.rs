@@ -29,6 +29,7 @@ pub(super) struct Fold {
 }
 
 impl Merged {
+    #[doc(hidden)]
     pub fn last_fold(&self) -> Option<ShortDot> {
         self.fold.as_ref().map(|fold| fold.dot)
     }
