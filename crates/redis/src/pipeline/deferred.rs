@@ -51,10 +51,12 @@ impl Pipeline {
             Run::Eval { .. } | Run::Move(_) if self.may_defer(spec, arguments) => {
                 self.defer_script(spec, arguments).await?;
             }
-            // Larger ones fill a window by themselves.
+            // Larger ones fill a window by themselves. A read of several slots would have all its
+            // values under way before any of them is counted.
             run if run.has_steps()
                 && self.session.is_strict()
-                && spec.keys(arguments).count() <= WIDTH =>
+                && spec.keys(arguments).count() <= WIDTH
+                && (spec.writes() || only_slot(spec.keys(arguments)).is_some()) =>
             {
                 self.defer_steps(run, arguments).await?;
             }
