@@ -64,7 +64,8 @@ fn open_two_at_a_time(dir: &Path) {
     let a = member(dir, "a", None);
     let b = member(dir, "b", Some(&a));
     expect_data(&b, dir);
-    eventually("the tombstones are there", || (reports(&a, "tombstones") == [2, 2]).then_some(()));
+    // Two keys were deleted, and the migrated store makes a tombstone of the expired one.
+    eventually("the tombstones are there", || (reports(&a, "tombstones") == [3, 3]).then_some(()));
     expect_no_damage(&[&a, &b]);
     drop(b);
 
