@@ -111,16 +111,21 @@ pub(super) fn from_environment() -> Result<Vec<SourcedValue>, Failure> {
     Ok(given)
 }
 
-/// Refuses a name that is close to a known one. Others are not ours.
+/// Refuses a name that is close to a known one, or that is in the section `gossip`. Others are not ours.
 fn misspelt(name: &str, known: &[String]) -> Option<String> {
-    let letters = name.strip_prefix("TIDINGS_").filter(|_| !is_service_link(name))?.len();
+    let key = name.strip_prefix("TIDINGS_").filter(|_| !is_service_link(name))?;
+    let in_gossip = key.strip_prefix("GOSSIP_");
     let others = VARIABLES_OF_COMMANDS.iter().copied();
     let known = known.iter().map(String::as_str).chain(others);
     let distance = |other| strsim::damerau_levenshtein(name, other);
     let closest = known.min_by_key(|other| distance(other))?;
-    let wrong = distance(closest);
-    (wrong > 0 && wrong <= letters.div_ceil(4))
-        .then(|| format!("unknown environment variable {name}: expected {closest}"))
+    let expected = match distance(closest) {
+        0 => return None,
+        wrong if wrong <= in_gossip.unwrap_or(key).len().div_ceil(4) => closest,
+        _ if in_gossip.is_some() => "a setting of docs/operating/tuning.md",
+        _ => return None,
+    };
+    Some(format!("unknown environment variable {name}: expected {expected}"))
 }
 
 /// Whether Kubernetes sets such a variable for a Service, as `TIDINGS_HTTP_PORT` for `tidings-http`.
@@ -411,5 +416,13 @@ mod tests {
             }
         }
         assert!(misspelt("TIDINGS_HTTP_HOST", &known).is_some());
+    }
+
+    #[test]
+    fn no_variable_of_the_section_gossip_is_ignored() {
+        let known = ["TIDINGS_GOSSIP_SEED_EVERY".to_owned()];
+        for name in ["TIDINGS_GOSSIP_FORGET_EVERY", "TIDINGS_GOSSIP_RUMOURS"] {
+            assert!(misspelt(name, &known).unwrap().contains("a setting of"), "{name}");
+        }
     }
 }
