@@ -101,7 +101,9 @@ const USUAL_EXCUSES: [(Excuse, f64); 9] = [
 
 #[test]
 fn the_whole_system_keeps_its_promises() {
-    let total = sweep(seeds(disasters::KINDS), "whole_system", |seed| run(seed, Plot::default()));
+    // Whether a rollback goes past a collection depends on timing, so that needs further seeds.
+    let total =
+        sweep(seeds(disasters::KINDS + 5), "whole_system", |seed| run(seed, Plot::default()));
     assert_happened(&total, EXPECTED, RARE);
     limit_excuses(&total);
 }
