@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use toml::{Table, Value};
-use toml_edit::{Document, DocumentMut, Item, TableLike};
+use toml_edit::{Array, Document, DocumentMut, Item, RawString, TableLike};
 
 /// Turns a text that says `before` into one that says `after`.
 pub(super) fn change(text: &str, before: &Table, after: &Table) -> String {
@@ -97,7 +97,12 @@ fn put(table: &mut dyn TableLike, key: &str, old: Option<&Value>, new: Option<&V
         return differing(old, new).for_each(|key| put(below, key, old.get(key), new.get(key)));
     }
 
-    let mut value: toml_edit::Value = new.to_string().parse().expect("a value prints as TOML");
+    let text = match (table.get(key).and_then(Item::as_array), old, new) {
+        (Some(list), Some(Value::Array(old)), Value::Array(new)) => with_comments(list, old, new),
+        _ => None,
+    };
+    let text = text.unwrap_or_else(|| new.to_string());
+    let mut value: toml_edit::Value = text.parse().expect("a value prints as TOML");
     match table.get_mut(key).and_then(Item::as_value_mut) {
         Some(present) => {
             *value.decor_mut() = present.decor().clone();
@@ -105,6 +110,29 @@ fn put(table: &mut dyn TableLike, key: &str, old: Option<&Value>, new: Option<&V
         }
         None => drop(table.insert(key, value.into())),
     }
+}
+
+/// Prints a line for each new item, with its comments in `list`. `None` if that has no comments.
+fn with_comments(list: &Array, old: &[Value], new: &[Value]) -> Option<String> {
+    const INDENT: &str = "    ";
+    let raw = |text: Option<&RawString>| text.and_then(RawString::as_str).unwrap_or("").to_owned();
+
+    // The first line of a gap is about the item before it, and the rest about the next one.
+    let mut gaps = vec![String::new()];
+    for item in list {
+        *gaps.last_mut()? += &raw(item.decor().prefix());
+        gaps.push(raw(item.decor().suffix()));
+    }
+    *gaps.last_mut()? += &raw(Some(list.trailing()));
+    let beside = |gap: usize| gaps[gap].lines().next().unwrap_or("").trim_end();
+    let above = |gap: usize| gaps[gap].split_once('\n').map_or(INDENT, |(_, rest)| rest);
+
+    let line = |item: &Value| match old.iter().position(|earlier| earlier == item) {
+        Some(at) => format!("{}{item},{}\n", above(at), beside(at + 1)),
+        None => format!("{INDENT}{item},\n"),
+    };
+    let lines = String::from_iter(new.iter().map(line));
+    gaps.concat().contains('#').then(|| format!("[{}\n{lines}{}]", beside(0), above(old.len())))
 }
 
 fn differing<'a>(before: &'a Table, after: &'a Table) -> impl Iterator<Item = &'a String> {
@@ -124,7 +152,7 @@ mod tests {
         "",
         "# kept",
         "a = 1 # é",
-        "'a' = [\n[1],\n]",
+        "'a' = [\n[1], # é\n]",
         "b = '''\n[a]\n'''",
         "a.b = 2",
         "a = { c = 3 }",
@@ -175,5 +203,19 @@ mod tests {
         let expected = "# top\na = 2 # beside\nb = 3\n\n# above\n[t]\nx = 4 # one\n\n\
             # first\n[[h]]\nn = 1\n\n[[h]]\nn = 3\n";
         assert_eq!(change(text, &text.parse().unwrap(), &after), expected);
+    }
+
+    #[test]
+    fn the_items_that_stay_in_a_list_keep_their_comments() {
+        let after = "join = [3, 4, 1]".parse().unwrap();
+        let expected = "join = [ # seeds\n  # west\n  3, # three\n    4,\n  1, # one\n  # end\n]\n";
+
+        for comma in ["", ","] {
+            let text = format!(
+                "join = [ # seeds\n  1, # one\n  # gone\n  2, # gone\n  \
+                 # west\n  3{comma} # three\n  # end\n]\n"
+            );
+            assert_eq!(change(&text, &text.parse().unwrap(), &after), expected);
+        }
     }
 }
