@@ -166,6 +166,7 @@ pub(super) fn update_settings(wanted: &Wanted, files: &mut Files<'_>) -> Result<
         files.warn(SETTINGS, &format!("keeps your edit, although the cluster calls for {setting}"));
     }
 
+    elsewhere::check_values(&merged).map_err(failed(&files.path(SETTINGS)))?;
     let action = action_for(&present, &merged).map_err(failed(&files.path(SETTINGS)))?;
     let merged = merged.replace(settings::FORMER_HEADING, settings::HEADING);
     files.put(SETTINGS, &merged, &text, PUBLIC).map(|()| action)

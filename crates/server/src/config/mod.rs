@@ -157,6 +157,10 @@ pub fn gossip_of_file(path: &Path) -> Result<Config, Failure> {
 }
 
 impl Loaded {
+    fn defaults() -> Loaded {
+        Loaded { settings: Settings::default(), origins: BTreeMap::new(), slips: Vec::new() }
+    }
+
     /// Every setting with its value and origin.
     pub fn rows(&self) -> Vec<(String, String, String)> {
         let mut rows = Vec::new();
@@ -268,8 +272,7 @@ impl Settings {
 
 /// Applies the values to the defaults. The profile comes first because it changes the defaults.
 fn assemble(given: &[SourcedValue], failures: &mut Vec<Failure>) -> Loaded {
-    let mut loaded =
-        Loaded { settings: Settings::default(), origins: BTreeMap::new(), slips: Vec::new() };
+    let mut loaded = Loaded::defaults();
     let (profiles, rest): (Vec<_>, Vec<_>) = given.iter().partition(|it| it.key == "profile");
 
     failures.extend(profiles.into_iter().filter_map(|it| apply(&mut loaded, it).err()));

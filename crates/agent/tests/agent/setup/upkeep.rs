@@ -90,6 +90,24 @@ fn an_edit_that_conflicts_is_reported() {
 }
 
 #[test]
+fn an_edit_that_no_agent_would_accept_is_refused() {
+    let desk = Desk::with_cluster();
+    let derived = desk.read("x/hosts/b/agent.toml");
+
+    for (line, words) in [("log_jsno = true", "did you mean log_json?"), ("log_json = 7", "\"7\"")]
+    {
+        desk.edit("x/hosts/b/agent.toml", |_| format!("{line}\n{derived}"));
+        desk.refuses("setup apply x", 1, "hosts/b/agent.toml");
+        desk.refuses("setup add x d=127.0.0.5 --voter", 1, words);
+    }
+
+    // The environment of that host may name the key for this certificate.
+    desk.edit("x/hosts/b/agent.toml", |_| derived.replace("tls_key_file", "# tls_key_file"));
+    assert_ne!(desk.read("x/hosts/b/agent.toml"), derived);
+    desk.run("setup apply x");
+}
+
+#[test]
 fn a_step_that_would_shut_hosts_out_changes_no_file() {
     let desk = Desk::with_cluster();
     desk.refuses("setup remove x a b c", 2, "no voter would be left");
