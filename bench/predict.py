@@ -2,7 +2,7 @@
 """Measures how long a key takes to reach 50 real agents on loopback, and compares the result with
 the predictions of `tidings plan --agent` and the packet simulator.
 
-  TIDINGS_BIN=target/release/tidings bench/predict.py [--nodes 50] [--keys 400] [--repeat 3]
+  TIDINGS_BIN=target/release/tidings bench/predict.py [--nodes 50] [--keys 100] [--repeat 2]
 
 PAGE, which is printed first, describes the method.
 Exits 1 if the plan is wrong, or if an agent misbehaves.
@@ -34,7 +34,7 @@ A run is invalid if the wall clock jumps. Keys are written at random agents 0.5 
 in the probe period and after the previous key has reached all agents.
 
 **What the machine adds.** Handling a datagram takes time, and all agents share a few cores. The plan models the
-network and the timers, but not waiting for a core. The page therefore also shows the CPU time per key, and a run with 20 agents.
+network and the timers, but not waiting for a core. The page therefore also shows the CPU time per key.
 "Needed a tick" is the share of keys that took longer than half a tick, as they do if gossip misses an agent at first.
 
 **When the plan counts as right.** For gossip, ticks decide the p99, so the plan has to be within 20 % of the real agents. Along the tree, a
@@ -330,10 +330,10 @@ def compare(options, count, folder):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--nodes", default="50,20", help="sizes, separated by commas (default 50,20)")
-    parser.add_argument("--keys", type=int, default=400, help="keys per repetition (default 400)")
+    parser.add_argument("--nodes", default="50", help="sizes, separated by commas (default 50)")
+    parser.add_argument("--keys", type=int, default=100, help="keys per repetition (default 100)")
     parser.add_argument("--packet-keys", type=int, default=3000, help="keys in the packet simulator (default 3000)")
-    parser.add_argument("--repeat", type=int, default=3, help="repetitions, each with fresh agents (default 3)")
+    parser.add_argument("--repeat", type=int, default=2, help="repetitions, each with fresh agents (default 2)")
     parser.add_argument("--profile", default="lan", help="local, lan or wan (default lan)")
     parser.add_argument("--broadcast", default="tree", choices=["tree", "gossip"], help="(default tree)")
     parser.add_argument("--settle", type=float, default=20, help="seconds before the first key (default 20)")

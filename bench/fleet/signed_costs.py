@@ -15,12 +15,7 @@ from tests.harness import usage, wait_long
 
 MODES: dict[str, dict[str, object]] = {
     "signed": {"acl_recheck": None},  # rechecks would need signatures
-    "unsigned": {
-        "acl_recheck": None,
-        "signatures": "off",
-        "certificate": None,
-        "authorities": None,
-    },
+    "unsigned": {"acl_recheck": None, "signatures": "off"},
 }
 PAUSE = 0.25
 

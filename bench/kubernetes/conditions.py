@@ -21,7 +21,9 @@ PAGE = """# The Kubernetes reporter
 
 Written by `make bench-kubernetes`, with {release}: \
 kube-apiserver {version}, {nodes} Nodes with an agent each, and
-three more agents with a [reporter](../../docs/guides/kubernetes.md) each, on loopback on a machine
+three more agents with a \
+[reporter](../../docs/guides/kubernetes.md#report-failed-nodes-to-kubernetes) \
+each, on loopback on a machine
 with {cores} cores. The agents have default timers, and the reporters have the arguments and rights
 of the manifests. No kubelet ran.
 

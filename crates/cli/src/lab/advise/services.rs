@@ -15,6 +15,6 @@ pub(super) fn costs(nodes: u64) -> String {
 
 const INSTANCES_PER_NODE: u64 = 20;
 /// The memory of an instance on another agent. A test compares it with bench/fleet/results.md.
-const INSTANCE_BYTES: u64 = 2600;
+const INSTANCE_BYTES: u64 = 2900;
 /// The traffic of a change for each member, from the same page.
 const CHANGE_BYTES: u64 = 600;
