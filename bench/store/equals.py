@@ -79,6 +79,8 @@ keeps the index of all keys in memory.
 Each replica of Tidings [reads the old record](../../design/store.md#cold-reads), merges it and \
 keeps its files sorted, where Valkey appends to a log. So with few cores, the CPU limits the \
 writes of Tidings.
+More clients share more packets and flushes, which raises the rate. The design explains \
+[why a write takes two rounds](../../design/ordering.md#why-a-write-takes-two-rounds).
 """
 
 
