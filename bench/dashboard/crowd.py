@@ -144,11 +144,13 @@ class Crowd:
         report(f"{CONFLICTS} conflicts")
 
     def add_keys(self) -> None:
-        """All members get one key. The others stay where they are, because memory is too small."""
+        """All members get one key. The other keys must not spread, because memory is too small."""
         put = f"kv put {TRACED_KEY} 2.4.1 --receipt all --timeout 30s"
         wait("all members have a key", lambda: self.members[-1].succeeds(put))
         report("all members have a key")
         self.share(False)
+        # A writer hands its keys to another member, which must not pass them on.
+        self.each(lambda member: member.switch("gossip", False))
         value = base64.b64encode(b"0123456789" * 10).decode()
         entries = [{"key": key(n), "flags": 0, "value": value} for n in range(self.keys)]
         if not self.watched.succeeds("kv import -", json.dumps(entries)):

@@ -124,9 +124,9 @@ machine with {os.cpu_count()} cores, and talk over loopback without encryption.
 The first {min(alive, EARLY_MEMBERS)} agents have one service instance each.
 There are {FLAGS} flags, {CONFLICTS} conflicts, three voters and {LOCKS} locks.
 
-Only the measured agent holds the {crowd.keys:,} keys of 100 bytes, because a copy for each member
-would not fit into memory. Before it gets them, its setting `gossip` is turned off, and
-`anti_entropy` on all agents. The key whose spread is shown has reached all members before that.
+The measured agent holds {crowd.keys:,} keys of 100 bytes. A copy for each member would not fit into
+memory, so all agents turn off `gossip` and `anti_entropy` before it gets them. The key whose spread
+is shown has reached all members before that.
 The measured agent has the profile `lan`, and the others `wan`. No data changes during the run.
 
 ## Time until a view shows its data
