@@ -125,7 +125,9 @@ fn seconds_until(world: &mut World, status: Status) -> f64 {
 /// The mean seconds until all members know of a crash, and until all know of the return.
 fn mean_seconds(trouble: Trouble, config: &Config) -> [f64; 2] {
     let (mut crashes, mut returns) = (Vec::new(), Vec::new());
-    for seed in 0..if soak() { 500 } else { 30 } {
+    // With loss, a few slow returns decide the mean, which then varies by more than the tolerance.
+    let trials = if soak() || matches!(trouble, Trouble::Loss) { 500 } else { 30 };
+    for seed in 0..trials {
         let mut world = cluster(seed, MEMBERS, config);
         trouble.begin(&mut world, &mut Rng::from_u64(seed));
         world.crash(VICTIM);

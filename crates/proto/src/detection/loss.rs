@@ -28,6 +28,8 @@ pub(crate) enum LossLevel {
 pub(crate) struct LossMeter {
     /// One bit for each of the last successful probes, set if its first ping was not enough.
     misses: u8,
+    /// The same, set if it was. A node that has just started has neither misses nor hits.
+    hits: u8,
     level: LossLevel,
     last_reading: LossLevel,
     rests_until: Time,
@@ -70,18 +72,19 @@ impl LossMeter {
 
     pub(crate) fn on_probe_succeeded(&mut self, has_missed_first: bool) {
         self.misses = self.misses << 1 | u8::from(has_missed_first);
+        self.hits = self.hits << 1 | u8::from(!has_missed_first);
     }
 
-    /// How many of the last eight successful probes needed more than their first ping.
-    pub(crate) fn recent_misses(&self) -> u32 {
-        self.misses.count_ones()
+    /// How many of the last eight successful probes needed only their first ping.
+    pub(crate) fn recent_hits(&self) -> u32 {
+        self.hits.count_ones()
     }
 
     pub(crate) fn wants_sample(&self, local_health: u32, now: Time) -> bool {
         // A node in bad local health probes so slowly that it would need minutes for all misses.
         let enough = MISSES_SUSPICIOUS.saturating_sub(local_health).max(1);
-        let is_suspicious =
-            self.recent_misses() >= enough || self.level.max(self.last_reading) > LossLevel::Slight;
+        let is_suspicious = self.misses.count_ones() >= enough
+            || self.level.max(self.last_reading) > LossLevel::Slight;
         is_suspicious && self.sampling.is_none() && self.rests_until <= now
     }
 

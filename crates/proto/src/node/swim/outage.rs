@@ -10,12 +10,13 @@ use crate::membership::table::Slot;
 use crate::node::swim::{Swim, SwimCx};
 use crate::peers;
 
-/// A node with a clear view has repeated at most this many of its last eight pings.
-const MISSES_MAX: u32 = 2;
+/// With a clear view, one ping was enough for this many of the last eight successful probes. If a
+/// lack of misses sufficed, all nodes would hurry when they start together and are short of CPU.
+const HITS_MIN: u32 = 6;
 
 impl Swim {
     pub(super) fn has_clear_view(&self) -> bool {
-        self.health.score() == 0 && self.loss.recent_misses() <= MISSES_MAX
+        self.health.score() == 0 && self.loss.recent_hits() >= HITS_MIN
     }
 
     /// Whether accusations get fewer copies, and wait for the next round.

@@ -25,6 +25,12 @@ mod tests {
         node
     }
 
+    fn with_clear_view(peers: u8) -> Alone {
+        let mut node = with_peers(peers);
+        (0..8).for_each(|_| node.swim.loss.on_probe_succeeded(false));
+        node
+    }
+
     fn id(slot: Slot) -> NodeId {
         NodeId([slot as u8 + 1; 16])
     }
@@ -77,7 +83,7 @@ mod tests {
         let cases = [(1, 1, 8), (1, 3, 8), (6, 1, 8), (6, 3, 0)];
         let [usual, confirmed, in_outage, seen_clearly] =
             cases.map(|(suspects, accusers, misses)| {
-                let mut node = with_peers(100);
+                let mut node = with_clear_view(100);
                 (0..misses).for_each(|_| node.swim.loss.on_probe_succeeded(true));
                 accuse(&mut node, 1..suspects + 1, 50..50 + accusers);
                 copies(&mut node, suspects)
@@ -206,7 +212,7 @@ mod tests {
     #[test]
     fn with_a_clear_view_one_nack_excuses_the_other_helpers() {
         for (misses, score) in [(2, 0), (3, 2)] {
-            let mut node = with_peers(8);
+            let mut node = with_clear_view(8);
             (0..misses).for_each(|_| node.swim.loss.on_probe_succeeded(true));
             let (seq, _) = escalated_probe(&mut node, 1);
             node.swim().on_nack(seq);
@@ -219,11 +225,23 @@ mod tests {
     fn only_silence_starts_a_survey_and_only_one_in_a_period() {
         for (cause, surveyed) in [(Cause::Silence, 8), (Cause::Unanswered, 0), (Cause::Refused, 0)]
         {
-            let mut node = with_peers(40);
-            (1..4).for_each(|slot| node.swim().accuse(id(slot), cause));
-            let is_surveyed = |&slot: &Slot| node.swim.probes.is_asked(id(slot), Purpose::Survey);
-            assert_eq!((1..41).filter(is_surveyed).count(), surveyed, "{cause:?}");
+            assert_eq!(surveyed_after_three(with_clear_view(40), cause), surveyed, "{cause:?}");
         }
+    }
+
+    #[test]
+    fn a_node_that_has_just_started_surveys_nobody() {
+        for (probes, surveyed) in [(0, 0), (5, 0), (6, 8)] {
+            let mut node = with_peers(40);
+            (0..probes).for_each(|_| node.swim.loss.on_probe_succeeded(false));
+            assert_eq!(surveyed_after_three(node, Cause::Silence), surveyed, "{probes} probes");
+        }
+    }
+
+    fn surveyed_after_three(mut node: Alone, cause: Cause) -> usize {
+        (1..4).for_each(|slot| node.swim().accuse(id(slot), cause));
+        let is_surveyed = |&slot: &Slot| node.swim.probes.is_asked(id(slot), Purpose::Survey);
+        (1..41).filter(is_surveyed).count()
     }
 
     #[test]
