@@ -3,6 +3,7 @@
 import argparse
 import sys
 
+import batching
 import cold_start
 import dead_hosts
 import deleted_tokens
@@ -21,6 +22,7 @@ from tests.harness.isolation import isolated
 
 PARTS = {
     "health": ("A failed check, beside Consul", failing_checks.section),
+    "batch": ("Longer batches", batching.section),
     "proxy": ("Dead hosts in Traefik, beside Consul", dead_hosts.section),
     "most": ("Traefik at an agent that loses most members, beside Consul", most_hosts.section),
     "day": ("An ordinary day, beside Consul", ordinary_day.section),

@@ -10,7 +10,7 @@ from beside_peers import progress
 from loads import Load, Result
 from stores import Store
 
-FILL_SECONDS = 480
+FILL_SECONDS = 1200
 # The runs in which Tidings has failed a request or answered wrongly.
 FAULTY: list[str] = []
 
