@@ -133,8 +133,11 @@ impl Connection {
             tokio::task::coop::consume_budget().await;
             turns::yield_if_due().await;
         }
+
+        // What `finish` reads ahead would otherwise wait until the client sends something more.
+        let buffered = self.requests.buffered_bytes();
         self.finish().await;
-        Ok(needs_input)
+        Ok(needs_input && self.requests.buffered_bytes() == buffered)
     }
 
     async fn finish(&mut self) {

@@ -61,6 +61,11 @@ impl Requests {
         &mut self.buffer
     }
 
+    /// The bytes that have arrived, and are not yet handed out.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.buffer.len() - self.start
+    }
+
     /// The bytes that have arrived or are announced, and are not yet handed out.
     pub fn held_bytes(&self) -> usize {
         let announced = if self.is_skipping { 0 } else { self.checked };

@@ -84,17 +84,20 @@ fn a_client_that_closes_its_side_at_once_is_served_however_long_its_pipeline_tak
 fn a_client_that_waits_through_a_stall_gets_all_replies() {
     let agent = lone_store(&[]);
     let client = &mut agent.connect();
-    client.wait_for("DEL n", ":0");
 
-    agent.network().stall_disk("a");
-    client.send(lines(KEYS, |_| "INCR n".to_owned()));
-    sleep(TIMEOUT);
-    client.send("GET n\r\n");
-    sleep(TIMEOUT / 4);
-    agent.network().repair_disk("a");
+    // The last command arrives while earlier ones are still unread, or after all have begun.
+    for commands in [KEYS, 1] {
+        client.wait_for("DEL n", ":0");
+        agent.network().stall_disk("a");
+        client.send(lines(commands, |_| "INCR n".to_owned()));
+        sleep(TIMEOUT);
+        client.send("GET n\r\n");
+        sleep(TIMEOUT / 4);
+        agent.network().repair_disk("a");
 
-    (1..=KEYS).for_each(|count| assert_eq!(client.reply(), format!(":{count}")));
-    assert_eq!(client.reply(), KEYS.to_string());
+        (1..=commands).for_each(|count| assert_eq!(client.reply(), format!(":{count}")));
+        assert_eq!(client.reply(), commands.to_string());
+    }
 }
 
 /// Begins a flush of 2,000 keys that takes seconds, and leaves.
