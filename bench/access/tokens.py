@@ -53,7 +53,7 @@ Each cluster has three agents or servers, and a service with {INSTANCES} instanc
 {TOKENS:,} tokens in turn, whose one policy allows that service and all nodes. Every answer is
 verified. The clusters take turns for {ROUNDS} rounds of {SECONDS} s.
 
-| over HTTPS | lookups per second | the first row divided by this one |
+| over HTTPS | lookups per second | the first row divided by this one, in each round |
 |---|--:|--:|
 {rows}
 """
