@@ -3,7 +3,7 @@
 name: tidings
 
 x-agent: &agent
-  image: tidings:0.9.0
+  image: tidings:0.10.0
   pull_policy: never
   command: >-
     agent --data-dir /data --plaintext --join a --join b --join c

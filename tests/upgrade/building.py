@@ -10,8 +10,6 @@ from pathlib import Path
 from tests.harness import CHECKOUT
 from tests.harness.support import CACHE
 
-FEATURES = ["consensus", "store", "scripts", "sites", "encryption", "dns", "tls", "hcl"]  # no lab
-
 
 def previous() -> Path | None:
     """The binary in PREVIOUS_BIN, or a build of release/previous. A shallow clone has none."""
@@ -45,7 +43,6 @@ def build(commit: str, binary: Path) -> None:
     archive = subprocess.check_output(["git", "archive", commit], cwd=CHECKOUT)
     subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
     command = ["cargo", "build", "--locked", "--target-dir", "target", "-p", "tidings-agent"]
-    command += ["--no-default-features", "--features", ",".join(FEATURES)]
     subprocess.run(command, cwd=source, check=True)
     (source / "target/debug/tidings").rename(binary)
     shutil.rmtree(source)
