@@ -222,12 +222,22 @@ def offered(hidden: bool) -> set[str]:
     return Api(TARGET / "doc").facts() | set(features(CHECKOUT))
 
 
-def unlisted(facts: set[str]) -> list[str]:
+def unlisted(facts: set[str], changelog: str) -> list[str]:
     """The facts that begin with no name from the first column of a table under "Removed"."""
-    section = (CHECKOUT / "CHANGELOG.md").read_text().split("### Removed")[1].split("\n#")[0]
+    section = changelog.split("### Removed")[1].split("\n#")[0]
     cells = " ".join(re.findall(r"^\|(.*?)\|", section, re.MULTILINE))
-    names = "|".join(map(re.escape, re.findall("`(.*?)`", cells)))
-    return sorted(it for it in facts if not re.match(rf"(\w+\.)?({names})($|[ :])", it))
+    names = [rf"(\w+\.)?{re.escape(name)}($|[ :])" for name in re.findall("`(.+?)`", cells)]
+    return sorted(it for it in facts if not any(re.match(name, it) for name in names))
+
+
+def check_unlisted() -> None:
+    """If the list excused too much, the check of the API would pass whatever is gone."""
+    facts = ["proto.Path::Old: variant", "proto.Path::Older: variant", "tidings::new: fn()"]
+    table = "| `Path::Old` | `tidings::new` |\n"
+    for section, expected in [(table, facts[1:]), ("", facts)]:
+        changelog = f"### Removed\n\n{section}\n### Fixed\n\n{table}"
+        if (found := unlisted(set(facts), changelog)) != expected:
+            raise SystemExit(f"FAILED: {changelog!r} leaves {found}: expected {expected}")
 
 
 def main() -> None:
@@ -235,7 +245,9 @@ def main() -> None:
     parser.add_argument("--record", action="store_true", help="promise today's API")
     record = parser.parse_args().record
     promised = set(PROMISED.read_text().splitlines())
-    if broken := unlisted(promised - offered(hidden=True)):
+    check_unlisted()
+    changelog = (CHECKOUT / "CHANGELOG.md").read_text()
+    if broken := unlisted(promised - offered(hidden=True), changelog):
         raise SystemExit("\n  ".join(["FAILED: this is gone, but not in the changelog:", *broken]))
     if record:
         PROMISED.write_text("\n".join(sorted(offered(hidden=False))) + "\n")

@@ -26,6 +26,7 @@ from recording import (  # noqa: E402
     catalog,
     cluster,
     expiry,
+    follower,
     group,
     history,
     linearizable,
@@ -34,6 +35,7 @@ from recording import (  # noqa: E402
     roll,
     rotation,
     site,
+    survivor,
     unround,
 )
 from recording.agent import launch  # noqa: E402
@@ -46,6 +48,7 @@ SITE_ANSWERS = ["can-stop", "sites", "verdict"]
 STATES = {
     "catalog": catalog.record,
     "expiry": expiry.record,
+    "follower": follower.record,
     "group": group.record,
     "history": history.record,
     "linearizable": linearizable.record,
@@ -53,6 +56,7 @@ STATES = {
     "oversized": oversized.record,
     "roll": roll.record,
     "rotation": rotation.record,
+    "survivor": survivor.record,
     "unround": unround.record,
 }
 

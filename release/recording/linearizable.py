@@ -17,7 +17,7 @@ from .agent import running
 WRITTEN = "in-a-batch-and-in-a-record"
 PENDING = "only-in-a-pending-batch"
 MEMBERS = 2000
-LONG_BYTES = 1 << 20  # only a linearizable store takes more than 512 KiB
+LONG_BYTES = 1 << 20
 ATTEMPTS = 20
 
 
@@ -44,7 +44,6 @@ def write_and_crash(binary: str, folder: Path) -> None:
         c = stack.enter_context(running(binary, folder / "c", *flags, "--join", a.gossip))
         for words in ["status --wait", "consensus init a b c", "ring commit"]:
             a.run(words)
-        require(a.ask("GET", "/v1/tidings/ring")["linearizable"], "the store is not linearizable")
 
         redis = stack.enter_context(closing(Connection(Entrance("a", None, port))))
         fill(redis)

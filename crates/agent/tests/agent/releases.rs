@@ -6,6 +6,7 @@
 mod catalog;
 mod cluster;
 mod expiry;
+mod follower;
 mod group;
 mod history;
 mod linearizable;
@@ -14,6 +15,7 @@ mod oversized;
 mod roll;
 mod rotation;
 mod site;
+mod survivor;
 mod unround;
 
 use std::collections::BTreeMap;
@@ -35,6 +37,7 @@ const RELEASE_0_5: &str = "4ac129c";
 const RELEASE_0_6: &str = "2d87bd4";
 const RELEASE_0_7: &str = "9be3427";
 const RELEASE_0_8: &str = "9f18ab5";
+const RELEASE_0_9: &str = "3d98d89";
 
 #[test]
 fn the_data_directory_of_each_release_opens_whole() {
@@ -169,13 +172,13 @@ fn expect_all(kind: &str, mut works: impl FnMut(&'static str) -> bool) {
     let mut names: Vec<&str> =
         OFFERED.lines().filter_map(|line| line.strip_prefix(kind)).map(str::trim).collect();
     assert!(!names.is_empty(), "no {kind} is recorded");
-    names.retain(|name| !is_listed_as_removed(name) && !works(name));
+    names.retain(|name| !is_listed_as_removed(CHANGELOG, name) && !works(name));
     assert!(names.is_empty(), "these are gone, but not in the changelog ({kind}): {names:?}");
 }
 
 /// A name in the first column of "Removed" stands for each line that begins with its words.
-fn is_listed_as_removed(line: &str) -> bool {
-    let (_, rest) = CHANGELOG.split_once("### Removed").expect("the changelog has that section");
+fn is_listed_as_removed(changelog: &str, line: &str) -> bool {
+    let (_, rest) = changelog.split_once("### Removed").expect("the changelog has that section");
     let rows = rest.lines().take_while(|row| !row.starts_with('#'));
     let cells = rows.filter_map(|row| row.split('|').nth(1));
     let mut names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
@@ -184,9 +187,15 @@ fn is_listed_as_removed(line: &str) -> bool {
 
 #[test]
 fn only_a_listed_name_may_be_gone() {
-    assert!(is_listed_as_removed("ring commit --ordering"));
-    for line in ["ring commit --copies", "tidings_updates_pending gauge", "gossip.gossip"] {
-        assert!(!is_listed_as_removed(line), "{line}");
+    let table = "| `ring commit --ordering`, `keys` | `ring plan` |\n";
+    let changelog = |removed: &str| format!("### Removed\n\n{removed}\n### Fixed\n\n{table}");
+
+    for line in ["ring commit --ordering", "keys --json"] {
+        assert!(is_listed_as_removed(&changelog(table), line), "{line}");
+        assert!(!is_listed_as_removed(&changelog(""), line), "{line}");
+    }
+    for line in ["ring commit --copies", "keyspace --json", "ring plan --json"] {
+        assert!(!is_listed_as_removed(&changelog(table), line), "{line}");
     }
 }
 

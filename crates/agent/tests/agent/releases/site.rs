@@ -9,9 +9,10 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tidings_server::backup::manifest::Manifest;
 
 use super::cluster::expect_no_damage;
-use super::{expect_all, fixtures_since, printed};
+use super::{RELEASE_0_9, expect_all, fixtures_since, printed};
 use crate::support::{Agent, Answer, eventually, free_address, tidings, try_request_with};
 
 /// Earlier releases had no `setup`, ACLs, ordering or sites.
@@ -105,6 +106,13 @@ fn the_backup_folder_and_the_export_of_each_release_restore_whole() {
         let agent = Agent::start_by(command, "new", &Vec::from_iter(flags.split(' ')));
         agent.wait_until_ready();
 
+        // The restore would wait 45 s for the hosts that the backup names.
+        let _hosts = Vec::from_iter(saved_members(dir).iter().map(|name| {
+            let host = Agent::start(name, &["--join", &agent.gossip]);
+            host.wait_until_ready();
+            host
+        }));
+
         let recovery = Caller { agent: &agent, secret: &secret(dir, "recovery") };
         eventually("the store is offered", || {
             (recovery.send("GET", "/v1/tidings/ring/plan", "").status == 200).then_some(())
@@ -123,6 +131,17 @@ fn the_backup_folder_and_the_export_of_each_release_restore_whole() {
         }
         expect_no_damage(&[&agent]);
     }
+}
+
+#[test]
+fn the_backup_of_each_release_names_its_hosts() {
+    for dir in fixtures_since(RELEASE_0_9, "site") {
+        assert_eq!(saved_members(dir.path()), ["a", "b", "c"]);
+    }
+}
+
+fn saved_members(dir: &Path) -> Vec<String> {
+    Manifest::read(fs::File::open(dir.join("backup/manifest")).unwrap()).unwrap().members
 }
 
 /// Does what an operator has to do after a move: corrects the path of the pool in `setup.toml`, and
