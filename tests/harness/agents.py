@@ -72,9 +72,7 @@ class Agent:
         settings = {**self.settings, "join": self.join and self.join.gossip}
         flags = [f"--{key.replace('_', '-')}={it}" for key, it in settings.items() if it]
         flags += self.flags
-        may_choose = any(it.startswith(("--data-dir", "--config", "--dev")) for it in flags)
-        # Release 0.8 would take `off` for a path. It keeps nothing anyway.
-        if not may_choose and Path(self.binary).resolve() == TIDINGS:
+        if not any(it.startswith(("--data-dir", "--config", "--dev")) for it in flags):
             flags.append("--data-dir=off")
         return [*self.wrapper, str(self.binary), "agent", *flags]
 

@@ -1,6 +1,7 @@
 """A cluster from the previous release's `setup` is upgraded host by host, and no file changes.
 
-Clients with tokens use every host but the one that restarts. They never repeat a request.
+Clients with tokens use every host but the one that restarts. They never repeat a request. They read
+with and without `?consistent`, write with and without a receipt, and register services.
 """
 
 import json
@@ -120,15 +121,18 @@ class Client:
 
         for key in [f"plain/{self.host.name}", f"locks/{self.host.name}"]:
             send("PUT", f"kv/{key}", value)
-            require(send("GET", f"kv/{key}?raw") == value, f"{key} is not {value}")
+            for path in [f"kv/{key}?raw", f"kv/{key}?raw&consistent"]:
+                require(send("GET", path) == value, f"{path} is not {value}")
+
+        send("PUT", f"tidings/kv/kv/confirmed/{self.host.name}?receipt=all", value)
 
         stored = f"tidings/store/http/{self.host.name}"
         send("PUT", stored, value)
         require(send("GET", stored) == value, f"{stored} is not {value}")
 
         send("PUT", "agent/service/register", {"Name": "web", "Meta": {"round": value}})
-        offers = json.loads(send("GET", "health/service/web?passing"))
-        require(offers, f"{self.host.name} finds no instance")
+        for path in ["health/service/web?passing", "health/service/web?passing&consistent"]:
+            require(json.loads(send("GET", path)), f"{self.host.name} finds nothing at {path}")
 
     def use_redis(self, redis: Connection, subscriber: Connection, value: str) -> None:
         name = self.host.name

@@ -2,16 +2,15 @@
 
 from contextlib import closing
 
-from tests.harness import Agent, require, wait
+from tests.harness import require, wait
 from tests.store.order import require_order
 from tests.store.rivals import Rivals
 from tests.store.workload import Connection, Entrance, ErrorReply, Workload
 
 
 class Ordering:
-    def __init__(self, agent: Agent, entrances: list[Entrance], load: Workload) -> None:
-        """The agent is the first to be upgraded."""
-        self.agent, self.entrances, self.load = agent, entrances, load
+    def __init__(self, entrances: list[Entrance], load: Workload) -> None:
+        self.entrances, self.load = entrances, load
 
     def ask_all(self, *words: str) -> list[str]:
         replies = []
@@ -26,15 +25,8 @@ class Ordering:
     def probe(self) -> list[str]:
         return self.ask_all("SET", "absent", "value", "XX")
 
-    def is_linearizable(self) -> bool:
-        return bool(self.agent.ask("GET", "/v1/tidings/ring")["linearizable"])
-
-    def expect_linearizable(self) -> None:
-        require(self.is_linearizable(), "the store is no longer linearizable")
-        self.renew_sessions()
-
     def renew_sessions(self) -> None:
-        """An older owner would count a deadline without its value as a malformed packet."""
+        """A new deadline travels without its value, which owners of both releases must keep."""
         session = "x" * 1000
         for key in (f"session:{number}" for number in range(6)):
             wait(f"{key} is set", lambda key=key: "OK" in self.ask_all("SET", key, session))

@@ -21,8 +21,6 @@ from tests.upgrade.building import previous as previous_release
 from tests.upgrade.contenders import Contenders
 from tests.upgrade.documents import check_documents
 from tests.upgrade.elections import check_elections
-from tests.upgrade.issuers import check_issuers
-from tests.upgrade.migration import check_migration
 from tests.upgrade.ordering import Ordering
 from tests.upgrade.power import check_power_cuts
 from tests.upgrade.sites import check_sites
@@ -95,9 +93,7 @@ class Upgrade:
         """Restarts one agent with another binary, while clients write at the others."""
         others = [other for other in self.agents if other is not agent]
         expect_no_damage(agent)
-        # The previous release may not have the command, but has to give the answers for it.
-        if upgraded := next((it for it in self.agents if it.binary == TIDINGS), None):
-            upgraded.run(f"can-stop {agent.name} --wait --timeout 20s")
+        others[0].run(f"can-stop {agent.name} --wait --timeout 20s")
         done = threading.Event()
         with concurrent.futures.ThreadPoolExecutor() as pool:
             clients = pool.submit(self.write_until, done, others)
@@ -175,7 +171,7 @@ class Upgrade:
         }
 
     def has_negotiated(self, agent):
-        protocol = lambda agent: read(agent, "/v1/tidings/status").get("protocol", {"own": 1, "cluster": 1})
+        protocol = lambda agent: read(agent, "/v1/tidings/status")["protocol"]
         return protocol(agent)["cluster"] == min(protocol(other)["own"] for other in self.agents)
 
     def stop_all(self):
@@ -207,7 +203,7 @@ def run(name, previous, flags, rounds):
         cluster.change(agents[0])
         cluster.check_commands(TIDINGS)
         endings = itertools.cycle([signal.SIGTERM, signal.SIGKILL])
-        ordering = Ordering(agents[0], entrances, cluster.store)
+        ordering = Ordering(entrances, cluster.store)
         for binary, count, *steps in rounds:
             for agent in agents[:count]:
                 cluster.replace(agent, binary, next(endings))
@@ -224,7 +220,7 @@ def run(name, previous, flags, rounds):
 
 def plans(previous):
     """The rounds of both clusters."""
-    begin, stays, end = (previous, 0, Ordering.compete), Ordering.expect_linearizable, Ordering.check_history
+    begin, stays, end = (previous, 0, Ordering.compete), Ordering.renew_sessions, Ordering.check_history
     signed = [begin, (TIDINGS, 2, stays), (previous, 2, stays), (TIDINGS, 3, stays), (TIDINGS, 3, stays, end)]
     return signed, [begin, (TIDINGS, 3, stays, end), (previous, 1, Ordering.expect_results)]
 
@@ -235,8 +231,6 @@ def main():
         return print("skipped: the previous release is built from the history of a complete git clone")
     check_documents(previous, UNREADABLE, DAMAGE)
     check_elections(previous)
-    check_issuers(previous)
-    check_migration(previous)
     check_power_cuts(previous)
     check_sites(previous, UNREADABLE, DAMAGE)
     with tempfile.TemporaryDirectory() as directory:

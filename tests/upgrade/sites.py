@@ -30,8 +30,8 @@ def check_sites(previous: Path | str, unreadable: set[str], damage: str) -> None
         finds(remote, f"/v1/health/service/older-{step}?dc=east&passing", "older.east")
         offer(gateway, f"newer-{step}")
         finds(older, f"/v1/health/service/newer-{step}?passing", "gateway.east")
-        status, text = older.get(f"/v1/health/service/older-{step}?dc=west")
-        require(status != 200 or not json.loads(text), "the older agent takes east for west")
+        finds(older, "/v1/health/service/db?dc=west&passing", "gateway.west")
+        finds(older, "/v1/query/db/execute", "gateway.west")
         for agent in [older, gateway]:
             agent.run("status --wait --timeout 60s")  # until the fingerprints are equal
             drops = unreadable & set(agent.ask("GET", "/v1/tidings/status")["drops"])
