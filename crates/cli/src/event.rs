@@ -49,9 +49,9 @@ fn send(agent: &Client, name: &str, payload: &OsStr) -> Result<(), Failure> {
     let payload = super::flags::payload(payload)?;
     block_on(agent.put(&format!("/v1/event/fire/{}", segment(name)), payload))?;
     confirm(if agent.has_site() {
-        "sent to all members of that site"
+        "sent to the live members of that site"
     } else {
-        "sent to all members"
+        "sent to the live members"
     })
 }
 

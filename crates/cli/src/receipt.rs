@@ -17,6 +17,8 @@ use super::input::read_json;
 use super::output::{counted, plain, print_json, print_line, table, timestamp};
 use super::running::block_on;
 
+const FAILED_SHOWN: usize = 10;
+
 #[derive(clap::Args, Debug)]
 pub(crate) struct Trace {
     /// A key that gossip spreads.
@@ -43,8 +45,8 @@ pub(super) fn agreement(
     if json {
         return Ok(());
     }
-    let (members, took) = (counted(receipt.applied, "member"), receipt.elapsed_ms);
-    print_line(&format!("{members} in sync after {took:.0} ms"))
+    let (members, took) = (holders(&receipt), receipt.elapsed_ms);
+    print_line(&format!("{members} in sync after {took:.0} ms{}", failed(&receipt)))
 }
 
 pub(crate) fn trace(agent: &Client, flags: &Trace) -> Result<(), Failure> {
@@ -70,11 +72,11 @@ fn print_delete(delete: &api::TracedDelete) -> Result<(), Failure> {
     print_line(&format!("deleted by {member} at {:.0}", timestamp(delete.at_ms)))
 }
 
-fn print_members(api::Trace { receipt, members, failed, .. }: &api::Trace) -> Result<(), Failure> {
+fn print_members(api::Trace { receipt, members, .. }: &api::Trace) -> Result<(), Failure> {
     let mut rows: Vec<Vec<String>> = receipt.have.iter().map(row).collect();
     rows.sort();
     let missing = receipt.missing.iter().map(|missing| (&missing.name, missing.why.as_str()));
-    let others = missing.chain(failed.iter().map(|name| (name, "failed")));
+    let others = missing.chain(receipt.failed.iter().map(|name| (name, "failed")));
     rows.extend(others.map(|(name, why)| vec![plain(name), plain(why), dash(), dash(), dash()]));
     let all = counted(rows.len().max(*members), "member");
     print_line(&table(&["MEMBER", "APPLIED", "PATH", "HOPS", "AFTER"], rows))?;
@@ -108,9 +110,29 @@ pub(super) fn write(
         return Ok(());
     }
     let receipt = written.receipt.ok_or_else(|| agent.failed(&"the answer has no receipt"))?;
-    let (members, took) = (counted(receipt.applied, "member"), receipt.elapsed_ms);
+    let (members, took) = (holders(&receipt), receipt.elapsed_ms);
     let token = written.tokens.join(" ");
-    print_line(&format!("applied by {members} after {took:.0} ms: {token}"))
+    print_line(&format!("applied by {members} after {took:.0} ms{}: {token}", failed(&receipt)))
+}
+
+/// Without the total, the live members would pass for all of them.
+fn holders(receipt: &api::Receipt) -> String {
+    if receipt.failed_total == 0 {
+        return counted(receipt.applied, "member");
+    }
+    let all = receipt.applied + receipt.missing.len() + receipt.failed_total;
+    format!("{} of {}", receipt.applied, counted(all, "member"))
+}
+
+fn failed(receipt: &api::Receipt) -> String {
+    let named = &receipt.failed[..receipt.failed.len().min(FAILED_SHOWN)];
+    let names = plain(&named.join(", "));
+    match (named.len(), receipt.failed_total.saturating_sub(named.len())) {
+        (0, 0) => String::new(),
+        (0, hidden) => format!(" ({hidden} failed)"),
+        (_, 0) => format!(" (failed: {names})"),
+        (_, more) => format!(" (failed: {names} and {more} more)"),
+    }
 }
 
 fn timeout_of(timeout: Option<Duration>) -> String {

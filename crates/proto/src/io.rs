@@ -260,9 +260,10 @@ pub enum Receipt {
     All,
     /// All live members, and all of them know the same members: see [`Certificate`].
     Certified,
-    /// More than half of the live members that this node knows.
+    /// More than half of the live members that this node knows. Members that have just failed still
+    /// count, so that both sides of a partition cannot get it.
     Quorum,
-    /// This share of the live members: above 0 and at most 1.
+    /// This share of the members, counted as for `Quorum`: above 0 and at most 1.
     Fraction(f64),
     /// This number of members.
     Count(usize),
@@ -338,6 +339,9 @@ pub struct Receipted {
     pub missing: Vec<Missing>,
     /// Names of members that failed or left in the meantime. They no longer count.
     pub unreachable: Vec<String>,
+    /// Names of all failed members, sorted, also of those that had failed before the wait. They do
+    /// not count, and may lack the data.
+    pub failed: Vec<String>,
     /// How long the wait took.
     pub elapsed: Duration,
     /// Present if every live member meets the condition and all of them know the same members.

@@ -143,6 +143,92 @@ fn a_timeout_names_missing_members_and_a_quorum_needs_fewer() {
     assert!(text.contains("5 of 6") && text.contains("n3 (no answer), n5 (no answer)"), "{text}");
 }
 
+fn agree(world: &mut World, host: usize, timeout: Duration) -> CommandId {
+    let (what, need, durable) = (Awaited::Agreement, Receipt::All, false);
+    world.command(host, Command::Await { what, need, durable, timeout: Some(timeout) })
+}
+
+#[test]
+fn an_isolated_node_gets_no_receipt_and_the_others_name_it() {
+    let mut world = joined(1, WorldConfig::default(), 3, &Config::lan());
+    world.run_for(secs(3));
+    world.split_off([0]);
+    let dot = write(&mut world, 0, "k");
+    let early = [Receipt::All, Receipt::Certified, Receipt::Quorum]
+        .map(|need| wait_for(&mut world, 0, dot, need, secs(600)));
+    let agreement = agree(&mut world, 0, secs(600));
+    world.run_for(secs(60));
+    let late = wait_for(&mut world, 0, dot, Receipt::Quorum, secs(600));
+    world.run_for(ms(1));
+    for id in early.into_iter().chain([agreement, late]) {
+        assert_eq!(world.reply_to(id), Some(&Err(CommandError::Isolated)));
+    }
+
+    let other = write(&mut world, 1, "other");
+    for id in [wait_for(&mut world, 1, other, Receipt::All, secs(5)), agree(&mut world, 1, secs(5))]
+    {
+        let receipt = answer(&mut world, id).unwrap();
+        assert_eq!((receipt.have.len(), receipt.failed), (2, vec!["n0".to_owned()]));
+    }
+
+    world.net.heal();
+    world.run_for(secs(60));
+    let id = wait_for(&mut world, 0, dot, Receipt::All, secs(5));
+    let receipt = answer(&mut world, id).unwrap();
+    assert_eq!((receipt.have.len(), receipt.failed.len()), (3, 0));
+}
+
+/// The first verdict leaves five members, of which each half is a majority.
+#[test]
+fn neither_half_gets_a_receipt_at_any_time_of_a_partition() {
+    for seed in 0..sized(2, 10, 100) {
+        let mut world = joined(seed, WorldConfig::default(), 6, &Config::lan());
+        world.run_for(secs(3));
+        world.split_off([3, 4, 5]);
+        let mut waits = Vec::new();
+        for _ in 0..30 {
+            for host in [0, 3] {
+                let dot = write(&mut world, host, "k");
+                let needs = [Receipt::All, Receipt::Quorum, Receipt::Fraction(0.6)];
+                waits.extend(needs.map(|need| wait_for(&mut world, host, dot, need, secs(600))));
+            }
+            world.run_for(secs(1));
+        }
+
+        for id in waits {
+            assert_eq!(answer(&mut world, id), Err(CommandError::Isolated), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn the_survivor_of_two_gets_receipts_only_after_a_force_leave() {
+    let mut world = joined(1, WorldConfig::default(), 2, &Config::lan());
+    world.run_for(secs(3));
+    world.crash(1);
+    let dot = write(&mut world, 0, "k");
+    let id = wait_for(&mut world, 0, dot, Receipt::All, secs(600));
+    assert_eq!(answer(&mut world, id), Err(CommandError::Isolated));
+
+    world.run_for(secs(30));
+    world.command(0, Command::ForceLeave { name: "n1".to_owned(), prune: false });
+    let id = wait_for(&mut world, 0, dot, Receipt::All, secs(5));
+    let receipt = answer(&mut world, id).unwrap();
+    assert_eq!((receipt.have.len(), receipt.failed.len()), (1, 0));
+}
+
+#[test]
+fn a_joining_node_does_not_agree_with_itself() {
+    let mut world = joined(1, WorldConfig::default(), 2, &Config::lan());
+    world.pause(0);
+    let late = world.add_node_with("late", Config::lan(), &[], &[0]);
+    let (brief, patient) = (agree(&mut world, late, secs(1)), agree(&mut world, late, secs(60)));
+    assert_eq!(answer(&mut world, brief), Err(CommandError::NotSynced));
+
+    world.resume(0);
+    assert_eq!(answer(&mut world, patient).unwrap().have.len(), 3);
+}
+
 /// A failed member is removed from the set, and a new one is added.
 #[test]
 fn the_set_follows_the_membership() {
@@ -213,10 +299,7 @@ fn a_version_is_waited_for_without_polling() {
 fn agreement_waits_for_equal_states_and_names_the_others() {
     let mut world = joined(6, WorldConfig::default(), 8, &Config::lan());
     world.run_for(secs(5));
-    let agree = |world: &mut World, timeout| {
-        let (what, need, durable) = (Awaited::Agreement, Receipt::All, false);
-        world.command(2, Command::Await { what, need, durable, timeout: Some(timeout) })
-    };
+    let agree = |world: &mut World, timeout| agree(world, 2, timeout);
     let id = agree(&mut world, secs(5));
     let receipt = answer(&mut world, id).unwrap();
     assert!(receipt.elapsed < ms(100) && receipt.certificate.is_some(), "{receipt:?}");

@@ -30,6 +30,12 @@ use crate::errors::Error;
 
 /// A wait that starts when it is awaited. Returns the members that have the data, or
 /// [`CommandError::NotEnough`](crate::errors::CommandError::NotEnough), which names those that do not.
+///
+/// Failed members do not count, and [`Receipted::failed`] names them. The wait fails with
+/// [`CommandError::Isolated`](crate::errors::CommandError::Isolated) as soon as this node is
+/// isolated; a write stays valid then, and spreads later. A node that is joining first waits for its
+/// cluster, and fails with [`CommandError::NotSynced`](crate::errors::CommandError::NotSynced) if
+/// the time is up before.
 #[derive(Clone, Debug)]
 #[must_use = "a wait begins when it is awaited"]
 pub struct Waiting {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use tidings::Error;
 use tidings::errors::CommandError;
 use tidings::kv::{Hlc, Run};
 use tidings::receipt::{Receipt, Version};
-use tidings::{Error, Member, Status};
 use tidings_proto::state::deletes::RecentDelete;
 use tidings_server::acl::Resource;
 use tidings_server::api::receipt::{Trace, TracedDelete, Waited};
@@ -118,24 +118,17 @@ pub(super) async fn trace(
         return respond(&Waited { answer, error: None }, query.pretty());
     }
 
+    // A node without a majority also misses the members that are beyond their retention.
+    let unlisted = app.node.query(|view, _| view.unlisted()).await?;
+    let traced = traced.map(|mut receipted| {
+        receipted.failed.extend(unlisted);
+        receipted.failed.sort();
+        receipted.failed.dedup();
+        receipted
+    });
     let Waited { answer: receipt, error } = outcome(traced, &mut writers)?;
-    let mut failed = failed_members(&app).await?;
-    let members = receipt.needed + failed.len();
-    failed.retain(|name| caller.sees(Resource::Node, name));
-    respond(&Waited { answer: Trace { receipt, members, failed, deletes }, error }, query.pretty())
-}
-
-async fn failed_members(app: &App) -> Result<Vec<String>, ApiError> {
-    let mut names = app.node.query(|view, _| view.unlisted()).await?;
-
-    // A member that has come back with a new identity has not failed.
-    let members = app.node.members();
-    let is_latest =
-        |member: &&Member| members.get(&member.name).is_some_and(|it| it.id == member.id);
-    let failed = members.iter().filter(|member| member.status == Status::Failed).filter(is_latest);
-    names.extend(failed.map(|it| it.name.clone()));
-    names.sort();
-    Ok(names)
+    let members = receipt.needed + receipt.failed_total;
+    respond(&Waited { answer: Trace { receipt, members, deletes }, error }, query.pretty())
 }
 
 fn traced_delete(delete: RecentDelete, writers: &mut Writers) -> TracedDelete {

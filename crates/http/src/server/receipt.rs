@@ -53,11 +53,17 @@ impl ReceiptRequest {
         pretty: bool,
     ) -> Result<Response, ApiError> {
         let need = self.receipt;
-        let Waited { answer, error } = outcome(self.of(token.receipt(need)).await, &mut writers)?;
+        let kept = |why: &str| {
+            format!(
+                "{why}; the write was not rolled back: this agent has applied it (token {})",
+                token.text()
+            )
+        };
+        let waited = outcome(self.of(token.receipt(need)).await, &mut writers);
+        let Waited { answer, error } =
+            waited.map_err(|error| ApiError { text: kept(&error.text), ..error })?;
         let written = Written::of(std::slice::from_ref(token), &mut writers);
-        let error = error.map(|error| {
-            format!("{error}; the write was not rolled back (token {})", token.text())
-        });
+        let error = error.as_deref().map(kept);
         respond(&Waited { answer: Written { receipt: Some(answer), ..written }, error }, pretty)
     }
 }
@@ -130,6 +136,8 @@ fn record(receipted: &Receipted, writers: &mut Writers) -> api::Receipt {
         have: have.filter(|it| writers.shows(&it.name)).collect(),
         missing: missing.filter(|it| writers.shows(&it.name)).collect(),
         unreachable: receipted.unreachable.iter().filter(|it| writers.shows(it)).cloned().collect(),
+        failed: receipted.failed.iter().filter(|it| writers.shows(it)).cloned().collect(),
+        failed_total: receipted.failed.len(),
         certificate,
     }
 }

@@ -28,6 +28,15 @@ pub fn needed(need: Receipt, members: usize) -> usize {
     }
 }
 
+/// As [`needed`], but members that have just failed still count, as far as the live ones can make
+/// up for them. Otherwise the first verdict of a partition would give both halves a quorum.
+pub(crate) fn needed_after_failures(need: Receipt, live: usize, just_failed: usize) -> usize {
+    match need {
+        Receipt::Count(n) => n,
+        _ => needed(need, live + just_failed).min(live),
+    }
+}
+
 /// Number of members to ask after `waited`. If few are needed, it starts with twice as many, and
 /// doubles each time that `again` has passed.
 pub fn members_to_ask(needed: usize, members: usize, waited: Duration, again: Duration) -> usize {
@@ -78,6 +87,14 @@ mod tests {
             (900, 1)
         );
         assert_eq!(needed(Receipt::Count(7), 3), 7, "waits for members to join");
+    }
+
+    #[test]
+    fn a_recent_failure_lowers_the_need_only_to_the_live_members() {
+        let quorum = |live| needed_after_failures(Receipt::Quorum, live, 6 - live);
+        assert_eq!([6, 5, 4, 3].map(quorum), [4, 4, 4, 3]);
+        assert_eq!(needed_after_failures(Receipt::All, 5, 1), 5);
+        assert_eq!(needed_after_failures(Receipt::Count(6), 5, 1), 6);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Collects receipts, which prove that members applied a write. The node asks members at a limited
 //! rate, and again if they do not answer; they answer once they have applied the write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -17,14 +17,19 @@ use crate::convergence::message::{
 use crate::convergence::pending::{PendingAnswer, PendingAnswers, spread_delay};
 use crate::convergence::receipt::{
     REQUEST_INTERVAL, REQUESTS_PER_INTERVAL, ask_again_after, default_wait, members_to_ask, needed,
+    needed_after_failures,
 };
 use crate::convergence::signed::SignedReport;
 use crate::convergence::survey::{Goal, Own, Survey};
+use crate::detection::connection::ConnectionState;
+use crate::detection::connectivity::unsettled_period;
 use crate::detection::message::Fingerprints;
+use crate::flow::suspicion_min;
 use crate::io::{
     Awaited, CommandError, CommandId, Holder, Missing, MissingReason, Receipt, Receipted, Reply,
 };
 use crate::limits::{PENDING_ANSWERS_MAX, RECEIPT_ANSWERS_MAX, RECEIPTS_MAX};
+use crate::membership::facts::Facts;
 use crate::membership::table::{ME, Slot};
 use crate::node::env::BytesFor;
 use crate::node::env::Env;
@@ -294,9 +299,29 @@ impl ReceiptsCx<'_> {
             }
         }
         self.follow_signed();
+        self.refuse_claims();
         self.send_due_requests();
         self.settle();
         self.receipts.next = self.next_receipt();
+    }
+
+    /// Fails the receipts of a node that cannot speak for its cluster, before the few members that
+    /// it still knows complete them. A trace claims nothing, and goes on.
+    fn refuse_claims(&mut self) {
+        if self.receipts.waiting.is_empty() {
+            return;
+        }
+        let (error, due) = match self.swim.connection(self.env) {
+            ConnectionState::Connected => return,
+            // It may still join in time.
+            ConnectionState::Joining => (CommandError::NotSynced, self.env.now.mono),
+            ConnectionState::Isolated { .. } => (CommandError::Isolated, Time::NEVER),
+        };
+
+        let refused = self.receipts.waiting.extract_if(.., |_, it| !it.trace && it.deadline <= due);
+        for (_, waiting) in refused {
+            self.env.reply(waiting.command, Err(error.clone()));
+        }
     }
 
     fn follow_signed(&mut self) {
@@ -548,6 +573,11 @@ impl ReceiptsCx<'_> {
         }
         let numbers: Vec<u64> = self.receipts.waiting.keys().copied().collect();
         for number in numbers {
+            if !self.swim.is_synced() && !self.receipts.waiting[&number].trace {
+                // A joining node knows no other member, so it would agree with itself.
+                self.receipts.recheck = true;
+                continue;
+            }
             let over = self.receipts.waiting[&number].deadline <= now;
             if !over && !self.may_be_settled(number) {
                 continue;
@@ -584,7 +614,8 @@ impl ReceiptsCx<'_> {
 
     fn end_wait(&mut self, number: u64, settled: bool, receipt: Receipted) {
         let Some(waiting) = self.receipts.waiting.remove(&number) else { return };
-        let receipt = Box::new(receipt);
+        let failed = BTreeSet::from_iter(self.failed().map(|facts| facts.name.to_string()));
+        let receipt = Box::new(Receipted { failed: Vec::from_iter(failed), ..receipt });
         if settled || waiting.trace {
             self.env.stats.receipts += 1;
             self.env.stats.certificates += u64::from(receipt.certificate.is_some());
@@ -599,9 +630,10 @@ impl ReceiptsCx<'_> {
         let now = self.env.now;
         let waiting = &self.receipts.waiting[&number];
         let own = self.own();
+        let (elapsed, live) = (now.mono.since(waiting.began), self.swim.table().size());
         let mut receipt = Receipted {
-            needed: needed(waiting.need, self.swim.table().size()),
-            elapsed: now.mono.since(waiting.began),
+            needed: needed_after_failures(waiting.need, live, self.just_failed(elapsed)),
+            elapsed,
             ..Receipted::default()
         };
         let nobody = survey(None, false, waiting.need);
@@ -640,6 +672,25 @@ impl ReceiptsCx<'_> {
             receipt.certificate = certify(survey, self.env.id, members, own, now.wall_ms);
         }
         receipt
+    }
+
+    /// The members that have failed, or that only the disk names. One that is back under a new
+    /// identity has not failed, and one beyond its retention is no member.
+    fn failed(&self) -> impl Iterator<Item = &Facts> {
+        let table = self.swim.table();
+        self.swim.absent().map(|(facts, _)| facts).filter(|facts| {
+            let is_back = table.find_name(&facts.name).is_some_and(|slot| table.is_live(slot));
+            !is_back && table.find(facts.id).is_none_or(|slot| table.is_listed(slot))
+        })
+    }
+
+    /// The number of members that may be behind the same partition as others whose verdicts are
+    /// still to come: those that failed during a wait of this length, or shortly before.
+    fn just_failed(&self, waited: Duration) -> usize {
+        let suspicion = suspicion_min(&self.env.config, self.swim.table().size());
+        let age_max = waited + unsettled_period(suspicion);
+        let ages = self.failed().filter_map(|it| self.swim.failed_for(it.id, self.env.now.mono));
+        ages.filter(|&age| age <= age_max).count()
     }
 
     fn add_member_to(

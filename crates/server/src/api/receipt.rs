@@ -23,6 +23,12 @@ pub struct Receipt {
     pub have: Vec<Holder>,
     pub missing: Vec<Missing>,
     pub unreachable: Vec<String>,
+    /// The members that have failed or are missing since this agent started, and so cannot answer.
+    #[serde(default)]
+    pub failed: Vec<String>,
+    /// Their number, with those that the caller may not see.
+    #[serde(default)]
+    pub failed_total: usize,
     pub certificate: Option<Certificate>,
 }
 
@@ -34,9 +40,6 @@ pub struct Trace {
     /// The number of live and failed members, also of those that the caller may not see.
     #[serde(default)]
     pub members: usize,
-    /// The members that have failed or are missing since this agent started, and so cannot answer.
-    #[serde(default)]
-    pub failed: Vec<String>,
     /// The deletes of the key that this agent remembers, newest first.
     #[serde(default)]
     pub deletes: Vec<TracedDelete>,
