@@ -111,8 +111,8 @@ class Proxy:
             status, _ = self.host.ask(AGENT, "GET", path)
             require(status == 500, f"{path} got {status} during the cut")
 
-        text = self.host.run(f"{TIDINGS} backup backup 2>&1; echo status $?")
-        require("may be isolated" in text and "status 1" in text, f"the backup says: {text}")
+        text = self.host.run(f"{TIDINGS} backup backup --keep 1 2>&1; echo status $?")
+        require("but incomplete" in text and "status 1" in text, f"the backup says: {text}")
         self.serve_until("Traefik has had its error", lambda: True)
 
     def survive(self, case: str) -> None:

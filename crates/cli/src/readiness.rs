@@ -1,4 +1,4 @@
-//! Says so if a command relies on an agent that is not ready, which looks like an empty cluster.
+//! Says so if a command has its answer from an agent that is not ready.
 
 use std::time::Duration;
 
@@ -25,26 +25,31 @@ pub(crate) fn noted(
         return run(command).map_err(|failure| explain_unknown_token(agent, failure));
     }
 
-    let is_endless = is_endless(&command);
-    let why = (is_endless || relies_on_gossip(&command)).then(|| why_not_ready(agent));
-    let Some(why) = why.flatten() else { return run(command) };
-    let note = format!("this agent is not ready, so it may not know the cluster: {why}");
-    if is_endless {
-        warn(&note);
+    let note = || {
+        let why = why_not_ready(agent)?;
+        Some(format!("this agent is not ready, so it may not know the cluster: {why}"))
+    };
+    if is_endless(&command) {
+        note().iter().for_each(|note| warn(note));
         return run(command);
     }
-    let joined = |text: String| match text.contains(&why) {
-        true => format!("this agent is not ready: {text}"),
-        false => format!("{note}. Its answer: {text}"),
-    };
+
+    let (relies_on_gossip, is_local) = (relies_on_gossip(&command), is_local(&command));
     match run(command) {
-        Err(Failure::Failed(text)) => Err(Failure::Failed(joined(text))),
-        Err(Failure::Misuse(text)) => Err(Failure::Misuse(joined(text))),
-        done => {
-            warn(&note);
-            done
+        Ok(()) if relies_on_gossip => {
+            note().iter().for_each(|note| warn(note));
+            Ok(())
         }
+        Err(failure) if is_local && let Some(note) = note() => {
+            Err(failure.after(&format!("{note}. Its answer")))
+        }
+        done => done,
     }
+}
+
+/// A joining agent refuses all other commands by itself, and says why.
+fn is_local(command: &Command) -> bool {
+    matches!(command, Command::Service(_) | Command::ForceLeave(_) | Command::Certificates(_))
 }
 
 /// A list that ACLs have emptied looks like an empty cluster too.

@@ -5,8 +5,9 @@ mod verdict;
 
 use std::time::Duration;
 
+use tidings::errors::CommandError;
 use tidings_server::api::overview::{History, States, Zone};
-use tidings_server::api::status::{Consensus, Protocol, Rates, Status, Store};
+use tidings_server::api::status::{Connection, Consensus, Protocol, Rates, Status, Store};
 use tidings_server::api::verdict::Verdict;
 use tidings_server::failure::Failure;
 
@@ -32,7 +33,8 @@ pub(crate) struct Flags {
     /// Also show the internals of gossip, and the alarms that have ended.
     #[arg(long, conflicts_with_all = ["wait", "history"])]
     all: bool,
-    /// Wait until all live members know the same members and have the same data.
+    /// Wait until all live members know the same members and have the same data. Fails at an
+    /// isolated agent.
     #[arg(long)]
     wait: bool,
     /// How long to wait, such as 5s [default: three times as long as an update takes to reach all
@@ -126,6 +128,7 @@ fn essentials(status: &Status) -> Vec<Line> {
         ("members", format!("{alive} alive  {failed} failed  {left} left")),
         ("entries", format!("{} live  {} deleted", entries.live, entries.deleted)),
     ];
+    lines.extend(status.connection.map(|it| ("connection", connection(it))));
     if let Some(Rates { sent, received }) = &status.bytes_per_s {
         lines.push(("traffic", format!("{sent:.0} B/s sent  {received:.0} B/s received")));
     }
@@ -144,6 +147,14 @@ fn labelled(lines: Vec<Line>) -> String {
     let lines: Vec<String> =
         lines.into_iter().map(|(label, text)| format!("{label:<14}{}", plain(&text))).collect();
     lines.join("\n")
+}
+
+fn connection(connection: Connection) -> String {
+    match connection {
+        Connection::Joining => "joining".to_owned(),
+        Connection::Connected => "connected".to_owned(),
+        Connection::Isolated => format!("ISOLATED: {}", CommandError::Isolated),
+    }
 }
 
 fn zone(Zone { zone, members }: &Zone) -> String {

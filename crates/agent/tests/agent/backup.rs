@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use tidings_server::backup::file::{LINE_BYTES_MAX, Writer};
 
 use crate::support::{Agent, eventually, free_address, one_line_failure, run, skip, tidings};
+use crate::voters::Voters;
 
 /// Commands that create every kind of record. Two keys are older than their policies.
 const EVERYTHING: [&str; 21] = [
@@ -211,6 +212,55 @@ fn an_agent_that_has_not_found_its_cluster_gives_no_snapshot() {
     let output = run(&["--http-addr", &agent.http, "kv", "backup", "-"]);
     one_line_failure(&output, 1);
     assert_eq!(output.stdout, b"");
+}
+
+/// Closed ports are also what a firewall that rejects packets looks like.
+#[test]
+fn an_isolated_agent_saves_what_it_has_but_fails_and_displaces_no_whole_backup() {
+    let mut voters = Voters::found(1, &["--strong", "s/"]);
+    let mut third = voters.join("y", &[]);
+    let site = Site { agent: voters.join("x", &[]), dir: TempDir::new().unwrap() };
+    let backups = || {
+        fs::read_dir(site.dir.path().join("all"))
+            .unwrap()
+            .flatten()
+            .filter(|it| it.path().is_dir())
+            .count()
+    };
+
+    third.kill();
+    eventually("y has failed", || site.agent.sees("y", "failed").then_some(()));
+    for line in ["kv put k old --receipt all --timeout 30s", "status --wait --timeout 30s"] {
+        let said = site.ok(line);
+        assert!(said.contains("2 of 3 members") && said.contains("(failed: y)"), "{said}");
+    }
+    assert!(site.ok("backup all --keep 1").contains("is complete"));
+    site.ok("kv backup file");
+
+    voters.agents[0].kill();
+    eventually("x is isolated", || site.ok("status").contains("ISOLATED").then_some(()));
+    assert!(site.fails("status --wait", 1).contains("isolated"));
+    site.ok("kv put k new");
+    let errors = |line: &str, code: i32| {
+        let output = site.run(line);
+        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    for line in ["backup all --keep 1", "backup all --keep 1", "backup one", "kv backup file"] {
+        assert!(errors(line, 1).contains("is saved but incomplete"), "{line}");
+    }
+    assert_eq!(backups(), 2);
+
+    let new = Site::start("b", &[]);
+    let restore = |command: &str, name: &str| {
+        let output = new.run(&format!("{command} {}", site.dir.path().join(name).display()));
+        assert!(output.status.success(), "{output:?}");
+        (new.ok("kv get k"), String::from_utf8(output.stderr).unwrap().contains("is incomplete"))
+    };
+    assert_eq!(restore("restore", "one"), ("new".to_owned(), true));
+    assert_eq!(restore("kv restore", "file"), ("old".to_owned(), false));
+    assert_eq!(restore("kv restore", "file.incomplete"), ("new".to_owned(), true));
+    assert!(site.ok("restore all --dry-run").contains("is complete: consensus.backup"));
 }
 
 #[test]

@@ -193,7 +193,7 @@ fn members_says_so_if_its_agent_cannot_join() {
     let holder = Agent::start("a", &[]);
     let loser = Agent::start("a", &["--join", &holder.gossip]);
     let note = String::from_utf8(at(&loser, &["members"]).stderr).unwrap();
-    assert!(note.contains("this agent is not ready"), "{note}");
+    assert!(note.contains("this agent has not joined"), "{note}");
     assert_eq!(at(&holder, &["members"]).stderr, b"");
 }
 

@@ -40,21 +40,25 @@ fn keys_with_ttls_in_nanoseconds_survive_a_restart_a_join_and_a_restore() {
 fn a_backup_warns_until_a_peer_has_supplied_a_skipped_record() {
     let dir = tempfile::tempdir().unwrap();
     // At a new address, a member would first have to wait for its name.
-    let addresses = [free_address(), free_address()];
+    let addresses = [free_address(), free_address(), free_address()];
     let start_a = || start(&dir, "a", &["--bind", &addresses[0]]);
     let start_b = || start(&dir, "b", &["--bind", &addresses[1], "--join", &addresses[0]]);
-    let mut a = start_a();
-    let mut b = start_b();
+    // Without it, the first would be isolated while the second is down.
+    let start_d = || start(&dir, "d", &["--bind", &addresses[2], "--join", &addresses[0]]);
+    let (mut a, mut b, mut d) = (start_a(), start_b(), start_d());
     for key in ["lease", "other"] {
-        let path = format!("/v1/tidings/kv/kv/{key}?ttl=1h&receipt=all&durable");
+        let path = format!("/v1/tidings/kv/kv/{key}?ttl=1h&receipt=3&durable&timeout=30s");
         let written = a.put(&path, b"held");
         assert_eq!(written.status, 200, "{}", written.text());
     }
     a.kill();
     b.kill();
+    d.kill();
     damage(&dir.path().join("a"), "lease");
+    damage(&dir.path().join("d"), "lease");
 
-    let a = start_a();
+    let (a, _d) = (start_a(), start_d());
+    eventually("a is connected", || (a.get("/readyz?connected").status == 200).then_some(()));
     let saved = run(&dir, &a, "backup early");
     assert!(text(&saved.stdout).contains("may lack keys"), "{saved:?}");
     for output in [saved, run(&dir, &a, "kv backup file"), run(&dir, &a, "kv export")] {
@@ -69,7 +73,7 @@ fn a_backup_warns_until_a_peer_has_supplied_a_skipped_record() {
 
     let _b = start_b();
     eventually("the key is back", || (a.get("/v1/kv/lease?raw").text() == "held").then_some(()));
-    run(&dir, &a, "status --wait");
+    run(&dir, &a, "status --wait --timeout 30s");
     let saved = run(&dir, &a, "backup late");
     assert!(text(&saved.stdout).contains("is complete"), "{saved:?}");
     assert!(!text(&saved.stderr).contains("keys may be missing"), "{saved:?}");

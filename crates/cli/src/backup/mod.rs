@@ -11,6 +11,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use tidings::errors::CommandError;
 use tidings_proto::base::policy::{ACL, DEFAULT_KEYSPACE, LOGS};
 use tidings_server::api::snapshot::{CUT_OFF, INCOMPLETE_HEADER};
 use tidings_server::api::status::Status;
@@ -84,7 +85,7 @@ pub(crate) struct Part {
     prefix: Option<OsString>,
 }
 
-#[derive(clap::Args, Debug, Default)]
+#[derive(clap::Args, Clone, Debug, Default)]
 pub(crate) struct Source {
     /// Read the directory of a stopped agent, without changing it.
     #[arg(long, value_name = "DIR")]
@@ -105,7 +106,9 @@ pub(crate) fn save_snapshot(
     agent: &Client,
     SaveSnapshot { file, part, source }: SaveSnapshot,
 ) -> Result<(), Failure> {
-    save::save(agent, &file, &part.selection()?, &source, None)?;
+    if save::save(agent, &file, &part.selection()?, &source, None)? == Extent::Isolated {
+        return Err(incomplete("the snapshot"));
+    }
     if source.has_store(agent) {
         print_error("the snapshot leaves out the store: `tidings backup` saves everything");
     }
@@ -117,7 +120,22 @@ pub(crate) fn restore_snapshot(agent: &Client, flags: RestoreSnapshot) -> Result
     if !dry_run {
         crate::origin::check_file(agent, &file);
     }
-    restore::restore(agent, ROUTE, &file, &part.selection()?, dry_run)
+    if restore::restore(agent, ROUTE, &file, &part.selection()?, dry_run)? == Extent::Isolated {
+        warn_of_incomplete("the snapshot");
+    }
+    Ok(())
+}
+
+/// The failure of a command that has saved what an isolated agent has.
+fn incomplete(what: &str) -> Failure {
+    Failure::Failed(format!("{what} is saved but incomplete, because {}", CommandError::Isolated))
+}
+
+fn warn_of_incomplete(what: &str) {
+    warn(&format!(
+        "{what} is incomplete: its agent was isolated, so it may have old values, and may lack \
+         keys, the strong ones among them"
+    ));
 }
 
 /// Saves all keys of an agent. `expected` is about their number.
@@ -125,19 +143,19 @@ pub(crate) fn save_all(agent: &Client, file: &Path, expected: u64) -> Result<Ext
     save::save(agent, file, &Selection::new(None, None), &Source::of_backup(), Some(expected))
 }
 
-pub(crate) fn save_acl(agent: &Client, file: &Path) -> Result<(), Failure> {
+pub(crate) fn save_acl(agent: &Client, file: &Path) -> Result<Extent, Failure> {
     let selection = Selection::new(Some(ACL.to_owned()), None);
-    save::save(agent, file, &selection, &Source::of_backup(), None).map(|_| ())
+    save::save(agent, file, &selection, &Source::of_backup(), None)
 }
 
 pub(crate) fn restore_all(agent: &Client, file: &Path) -> Result<(), Failure> {
-    restore::restore(agent, ROUTE, file, &Selection::new(None, None), false)
+    restore::restore(agent, ROUTE, file, &Selection::new(None, None), false).map(drop)
 }
 
 /// The same for a cluster that has none of this data. Members that join meanwhile keep their changes.
 pub(crate) fn fill(agent: &Client, file: &Path) -> Result<(), Failure> {
     let route = format!("{ROUTE}?new-cluster");
-    restore::restore(agent, &route, file, &Selection::new(None, None), false)
+    restore::restore(agent, &route, file, &Selection::new(None, None), false).map(drop)
 }
 
 /// Whether the agent has a key, a flag or a policy that a restore could replace.
@@ -168,8 +186,8 @@ type Records = Box<dyn Iterator<Item = Result<Record, Failure>>>;
 pub(crate) enum Extent {
     Complete,
     WithoutSkippedRecords,
-    /// It lacks what most members have written since the agent last heard them.
-    CutOff,
+    /// It lacks what the other members have written since the agent last heard them.
+    Isolated,
 }
 
 impl Source {
@@ -237,7 +255,7 @@ impl Source {
             (agent.download(&format!("{ROUTE}?{}", query.join("&")))?, agent.clone());
         let extent = match body.headers.get(INCOMPLETE_HEADER) {
             None => Extent::Complete,
-            Some(flaw) if flaw == CUT_OFF => Extent::CutOff,
+            Some(flaw) if flaw == CUT_OFF => Extent::Isolated,
             Some(_) => Extent::WithoutSkippedRecords,
         };
 

@@ -17,7 +17,7 @@ use tidings_server::backup::record::{KeyspaceRecord, Record, Selection};
 use tidings_server::backup::{consul, kind};
 use tidings_server::failure::{Failure, print_error};
 
-use super::{Import, ROUTE, Records};
+use super::{Extent, Import, ROUTE, Records};
 use crate::client::Client;
 use crate::input::read_json;
 use crate::output::{confirm, counted, plain, print_line, to_json, warn};
@@ -37,14 +37,15 @@ pub(super) fn restore(
     file: &Path,
     selection: &Selection,
     dry_run: bool,
-) -> Result<(), Failure> {
+) -> Result<Extent, Failure> {
     kind::refuse_folder(file).map_err(|advice| invalid(file, advice))?;
     let mut checked = Checked::new();
     let read = open(file).and_then(Reader::new).and_then(|records| {
+        let extent = if records.is_incomplete() { Extent::Isolated } else { Extent::Complete };
         let mut selected = records.filter(|it| it.as_ref().map_or(true, |it| selection.has(it)));
-        selected.try_for_each(|record| checked.add(&record?))
+        selected.try_for_each(|record| checked.add(&record?)).map(|()| extent)
     });
-    read.map_err(|error| invalid(file, &error))?;
+    let extent = read.map_err(|error| invalid(file, &error))?;
     if let (Some(keyspace), 0, true) =
         (&selection.keyspace, checked.keys, checked.policies.is_empty())
     {
@@ -52,9 +53,11 @@ pub(super) fn restore(
         return Err(invalid(file, &format!("no key in {keyspace:?} starts with {prefix:?}")));
     }
     if dry_run {
-        return checked.records()?.try_for_each(|record| print_line(&record?.to_string()));
+        checked.records()?.try_for_each(|record| print_line(&record?.to_string()))?;
+    } else {
+        print_line(&block_on(send(agent, route, checked, "restored"))?)?;
     }
-    print_line(&block_on(send(agent, route, checked, "restored"))?)
+    Ok(extent)
 }
 
 pub(crate) fn import(agent: &Client, flags: Import) -> Result<(), Failure> {

@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use serde::Serializer;
 use serde::ser::SerializeSeq;
 use serde_json::ser::PrettyFormatter;
+use tidings::errors::CommandError;
 use tidings_files::Replacement;
 use tidings_server::backup::consul::Exported;
-use tidings_server::backup::file::Writer;
+use tidings_server::backup::file::{Reader, Writer};
 use tidings_server::backup::record::{PlainRecord, Record, Selection};
 use tidings_server::failure::{Failure, print_error};
 
@@ -17,9 +18,6 @@ use super::{Export, Extent, Records, Source};
 use crate::client::Client;
 use crate::output::{counted, output_failure, print_line, warn};
 use crate::progress::Progress;
-
-const CUT_OFF_WARNING: &str =
-    "keys may be missing, because this agent may be isolated from most members";
 
 pub(super) fn save(
     agent: &Client,
@@ -30,8 +28,15 @@ pub(super) fn save(
 ) -> Result<Extent, Failure> {
     if file == "-" {
         let (records, extent) = records_to_save(agent, selection, source)?;
-        return write(records, io::stdout().lock(), beside_output(), expected, output_failure)
-            .map(|_| extent);
+        return write(
+            records,
+            extent,
+            io::stdout().lock(),
+            beside_output(),
+            expected,
+            output_failure,
+        )
+        .map(|_| extent);
     }
     let failed = |error: io::Error| Failure::Failed(format!("{file:?}: {error}"));
     let partial = Replacement::begin(file).map_err(failed)?;
@@ -40,7 +45,16 @@ pub(super) fn save(
         return Err(Failure::Misuse(format!("{file:?}: expected a file outside --data-dir")));
     }
     let (records, extent) = records_to_save(agent, selection, source)?;
-    let keys = write(records, partial.file(), Progress::new(), expected, failed)?;
+    // Old keys must not replace a better snapshot.
+    let (file, partial) = match extent == Extent::Isolated && is_worth_keeping(file) {
+        true => {
+            let beside = file.with_added_extension("incomplete");
+            let partial = Replacement::begin(&beside).map_err(failed)?;
+            (beside, partial)
+        }
+        false => (file.to_owned(), partial),
+    };
+    let keys = write(records, extent, partial.file(), Progress::new(), expected, failed)?;
     partial.finish().map_err(failed)?;
     print_line(&format!("saved {} to {}", counted(keys, "key"), file.display()))?;
     Ok(extent)
@@ -49,8 +63,8 @@ pub(super) fn save(
 pub(crate) fn export(agent: &Client, flags: Export) -> Result<(), Failure> {
     let selection = Selection::new(Some(flags.keyspace), Some(flags.prefix.into_vec()));
     let (records, extent) = flags.source.records(agent, &selection)?;
-    if extent == Extent::CutOff {
-        warn(CUT_OFF_WARNING);
+    if extent == Extent::Isolated {
+        warn(&format!("keys may be missing, because {}", CommandError::Isolated));
     }
     let failed = |error: serde_json::Error| output_failure(error.into());
     let (mut out, mut progress) = (BufWriter::new(io::stdout().lock()), beside_output());
@@ -86,30 +100,44 @@ pub(crate) fn export(agent: &Client, flags: Export) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A snapshot with old keys would replace a better one, or be restored as the newest.
+/// An isolated agent cannot read the strong keys, and they must not cost the others.
 fn records_to_save(
     agent: &Client,
     selection: &Selection,
     source: &Source,
 ) -> Result<(Records, Extent), Failure> {
-    match source.records(agent, selection)? {
-        (_, Extent::CutOff) => Err(Failure::Failed(format!(
-            "{CUT_OFF_WARNING}: ask another agent, or if they are gone, run `tidings force-leave \
-             --failed` first; `tidings kv export` saves the keys that this agent has"
-        ))),
-        usable => Ok(usable),
+    let failure = match source.records(agent, selection) {
+        Err(failure) if !source.gossip_only && source.data_dir.is_none() => failure,
+        done => return done,
+    };
+
+    match (Source { gossip_only: true, ..source.clone() }).download(agent, selection) {
+        Ok((records, Extent::Isolated)) => {
+            warn("the snapshot leaves out the strong keys, which this agent cannot read");
+            Ok((records, Extent::Isolated))
+        }
+        Ok(_) | Err(_) => Err(failure),
     }
+}
+
+fn is_worth_keeping(file: &Path) -> bool {
+    file.is_file() && !super::open(file).and_then(Reader::new).is_ok_and(|it| it.is_incomplete())
 }
 
 /// Writes a snapshot, and returns the number of keys in it.
 fn write(
     records: Records,
+    extent: Extent,
     out: impl Write,
     mut progress: Progress,
     expected: Option<u64>,
     failed: impl Fn(io::Error) -> Failure,
 ) -> Result<u64, Failure> {
-    let (mut out, mut writer, mut keys) = (BufWriter::new(out), Writer::default(), 0);
+    let (mut out, mut keys) = (BufWriter::new(out), 0);
+    let mut writer = match extent {
+        Extent::Isolated => Writer::incomplete(),
+        Extent::Complete | Extent::WithoutSkippedRecords => Writer::default(),
+    };
     for record in records {
         let record = record?;
         writer.record(&record, &mut out).map_err(&failed)?;

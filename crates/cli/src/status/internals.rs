@@ -2,7 +2,9 @@
 
 use std::cmp::Reverse;
 
-use tidings_server::api::status::{Broadcast, Pace, Quiet, StateGroups, Status, Tombstones};
+use tidings_server::api::status::{
+    Broadcast, Connection, Pace, Quiet, StateGroups, Status, Tombstones,
+};
 use tidings_server::memory::in_units;
 
 use super::{Line, list};
@@ -17,7 +19,7 @@ pub(super) fn lines(status: &Status) -> Vec<Line> {
         ("seeds", list(&status.seeds)),
         ("synced", synced(status)),
         ("fingerprints", format!("members {}  state {}", fingerprints.members, fingerprints.state)),
-        ("in sync", in_sync(&status.state_groups)),
+        ("in sync", in_sync(&status.state_groups) + &failed(status.members.failed)),
         ("converged", converged(status)),
         ("broadcast", status.broadcast.as_ref().map_or("by gossip".to_owned(), broadcast)),
         ("spread", spread(status)),
@@ -132,6 +134,10 @@ fn in_sync(StateGroups { groups, more, unheard }: &StateGroups) -> String {
     format!("{}{more}{unknown}", counted(sizes, "member"))
 }
 
+fn failed(members: usize) -> String {
+    if members > 0 { format!(", not counting {members} failed") } else { String::new() }
+}
+
 /// The probability that all nodes have all changes, from the rounds without a change. It is
 /// calculated for gossip, which needs more rounds than the tree.
 fn converged(status: &Status) -> String {
@@ -139,6 +145,9 @@ fn converged(status: &Status) -> String {
     let percent = probability * 100.0;
     match (likely_converged, rounds_needed) {
         _ if !status.synced => "no: this node is not synced".to_owned(),
+        _ if status.connection == Some(Connection::Isolated) => {
+            "unknown: this node is isolated".to_owned()
+        }
         (true, _) => format!("likely ({percent:.2} %), {rounds} rounds without a change"),
         (_, Some(needed)) => {
             format!("not confirmed yet: {rounds} of {needed} rounds without a change")

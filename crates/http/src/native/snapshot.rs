@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use tidings::Error;
-use tidings_proto::View;
+use tidings_proto::{ConnectionState, View};
 use tidings_server::acl::{self, Resource};
 use tidings_server::api::snapshot::{CUT_OFF, INCOMPLETE_HEADER};
 use tidings_server::backup::capture::Capture;
@@ -20,7 +20,7 @@ use tidings_server::backup::strong;
 use crate::server::budget::Footprint;
 use crate::server::listing::InUse;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, body_within, chunks, json, staleness};
+use crate::server::{ApiError, App, Caller, body_within, chunks, json};
 
 pub(super) async fn save(
     State(app): State<Arc<App>>,
@@ -45,10 +45,12 @@ pub(super) async fn save(
         });
         let capture = capture.map_err(|why| ApiError::new(StatusCode::NOT_FOUND, why))?;
         let capture = if with_writes { capture.with_writes(view) } else { capture };
-        Ok::<_, ApiError>((capture, signatures, view.awaits_skipped_records()))
+        let is_isolated = matches!(view.connection(), ConnectionState::Isolated { .. });
+        Ok::<_, ApiError>((capture, signatures, is_isolated, view.awaits_skipped_records()))
     };
-    let (capture, signatures, has_skipped) = app.listings.in_turn(&app.node, take).await??;
-    let flaw = staleness::age(&app).map(|_| CUT_OFF).or(has_skipped.then_some("true"));
+    let (capture, signatures, is_isolated, has_skipped) =
+        app.listings.in_turn(&app.node, take).await??;
+    let flaw = is_isolated.then_some(CUT_OFF).or(has_skipped.then_some("true"));
     let incomplete = flaw.map(|flaw| [(INCOMPLETE_HEADER, flaw)]);
     let footprint = Footprint::of(capture.entries(), Some(signatures));
     let (footprint, capture) = if query.has("gossip-only") {
@@ -59,7 +61,8 @@ pub(super) async fn save(
         let sizes = keys.records.iter().map(|record| record.key.len() + record.value.len());
         (footprint.and_copies(sizes), capture.with_strong(keys))
     };
-    let (mut records, mut writer) = (capture.records(), Writer::default());
+    let mut records = capture.records();
+    let mut writer = if is_isolated { Writer::incomplete() } else { Writer::default() };
     let body = chunks::body(move |out| match records.next() {
         Some(record) => writer.record(&record, out).map(|()| true),
         None => writer.finish(out).map(|()| false),

@@ -10,12 +10,12 @@ use tidings::config::Broadcast;
 use tidings::receipt::Path;
 use tidings::stats::Stats;
 use tidings::{Config, Members, Status};
-use tidings_proto::View;
 use tidings_proto::convergence::delay::Delays;
 use tidings_proto::convergence::held::Groups;
 use tidings_proto::convergence::quiet::Quiet;
 use tidings_proto::membership::facts::PROTOCOL;
 use tidings_proto::node::PaceStatus;
+use tidings_proto::{ConnectionState, View};
 use tidings_server::api::status as api;
 use tidings_server::{log, os};
 
@@ -80,6 +80,11 @@ fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
     let (live, deleted) = view.entry_counts();
     let (members, state) = view.fingerprints();
     let suppressed = view.members().filter(|member| member.suppressed).count();
+    let connection = match view.connection() {
+        ConnectionState::Joining => api::Connection::Joining,
+        ConnectionState::Connected => api::Connection::Connected,
+        ConnectionState::Isolated { .. } => api::Connection::Isolated,
+    };
     let drops = stats.each().filter(|(name, n)| *n > 0 && is_drop(name));
     api::Status {
         name: me.name,
@@ -113,9 +118,10 @@ fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
         updates_pending: view.queued_updates(),
         seeds: view.seeds().iter().map(ToString::to_string).collect(),
         state_groups: groups(&view.state_groups()),
-        quiet: quiet(view.quiet()),
+        quiet: quiet(view.quiet(), connection),
         delays: delays(view.delays()),
         synced: view.synced(),
+        connection: Some(connection),
         not_ready: why_not_ready(view),
         left: view.left(),
         writes_refused: view.writes_refused(),
@@ -167,13 +173,14 @@ fn groups(groups: &Groups) -> api::StateGroups {
     }
 }
 
-fn quiet(quiet: Quiet) -> api::Quiet {
+fn quiet(quiet: Quiet, connection: api::Connection) -> api::Quiet {
     api::Quiet {
         for_ms: millis(quiet.lasted),
         rounds: quiet.rounds,
         rounds_needed: quiet.rounds_needed,
         probability: (quiet.probability * 1e6).floor() / 1e6,
-        likely_converged: quiet.likely,
+        // A node hears of no change while it is isolated.
+        likely_converged: quiet.likely && connection != api::Connection::Isolated,
     }
 }
 

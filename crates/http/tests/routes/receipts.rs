@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tidings_server::backup::file::Reader;
 
 use crate::support::{Agent, block_on, eventually, sleep};
 
@@ -32,6 +33,72 @@ fn a_present_version_gets_a_second_receipt_although_nothing_has_changed() {
     for _ in 0..2 {
         assert_eq!(a.get("/v1/tidings/receipt?key=k").status, 200);
     }
+}
+
+const FLAG: &str = "/v1/tidings/flags/stop?receipt=all&timeout=5m";
+const SET: &[u8] = br#"{"value":true}"#;
+
+#[test]
+fn an_isolated_agent_confirms_nothing_and_the_others_name_it() {
+    let [a, b, _c] = ["a", "b", "c"].map(|name| Agent::start(name, &["--join", "a:7946"]));
+    sleep(Duration::from_secs(30));
+    a.network().partition(["a"]);
+    let waiting = a.begin("PUT", "/v1/tidings/kv/kv/k?receipt=quorum&timeout=5m", b"v");
+    sleep(Duration::from_secs(60));
+
+    let answer = waiting.answer();
+    let text = answer.text();
+    assert!(text.contains("isolated") && text.contains("this agent has applied it"), "{text}");
+    assert_eq!((answer.status, a.get("/v1/kv/k?raw").text()), (500, "v".to_owned()));
+    for answer in
+        [a.put(FLAG, SET), a.get("/v1/tidings/agreement"), a.get("/v1/tidings/receipt?key=k")]
+    {
+        assert!(answer.status == 500 && answer.text().contains("force-leave"), "{}", answer.text());
+    }
+    let status = a.get("/v1/tidings/status").json();
+    assert_eq!(
+        json!([status["connection"], status["quiet"]["likely_converged"]]),
+        json!(["isolated", false])
+    );
+
+    assert_eq!(b.get("/v1/tidings/status").json()["connection"], "connected");
+    for receipt in [&b.put(FLAG, SET).json()["receipt"], &b.get("/v1/tidings/agreement").json()] {
+        assert_eq!(json!([receipt["applied"], receipt["failed"]]), json!([2, ["a"]]), "{receipt}");
+    }
+}
+
+#[test]
+fn of_two_halves_only_that_with_the_seeds_gives_receipts_and_a_complete_snapshot() {
+    let seeds = ["--join", "a:7946", "--join", "b:7946", "--join", "c:7946"];
+    let agents = ["a", "b", "c", "d", "e", "f"].map(|name| Agent::start(name, &seeds));
+    sleep(Duration::from_secs(30));
+    agents[0].network().partition(["d", "e", "f"]);
+    sleep(Duration::from_secs(90));
+
+    for (agent, has_seeds) in agents.iter().zip([true, true, true, false, false, false]) {
+        let put = agent.put("/v1/tidings/kv/kv/k?receipt=all", b"v");
+        assert_eq!(put.status, if has_seeds { 200 } else { 500 }, "{}", put.text());
+        if has_seeds {
+            assert_eq!(put.json()["receipt"]["failed"], json!(["d", "e", "f"]));
+        }
+
+        let snapshot = agent.get("/v1/tidings/snapshot");
+        assert_eq!(snapshot.header("x-tidings-incomplete").is_none(), has_seeds);
+        assert_eq!(Reader::new(snapshot.text().as_bytes()).unwrap().is_incomplete(), !has_seeds);
+    }
+}
+
+#[test]
+fn a_receipt_counts_the_failed_members_that_its_caller_may_not_see() {
+    let a = Agent::start_with_acl("a", "deny", &[]);
+    let [_b, mut c] = ["b", "c"].map(|name| Agent::start(name, &["--join", "a:7946"]));
+    sleep(Duration::from_secs(30));
+    c.kill();
+    sleep(Duration::from_secs(30));
+
+    let secret = a.token_with(r#"key "k" { policy = "write" }"#);
+    let put = a.request_as(&secret, "PUT", "/v1/tidings/kv/kv/k?receipt=all", b"v").json();
+    assert_eq!(json!([put["receipt"]["failed"], put["receipt"]["failed_total"]]), json!([[], 1]));
 }
 
 fn four_agents() -> [Agent; 4] {

@@ -10,6 +10,15 @@ use super::overview::Zone;
 use super::signatures::Signatures;
 use super::verdict::Verdict;
 
+/// Whether the agent may speak for its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Connection {
+    Joining,
+    Connected,
+    Isolated,
+}
+
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
@@ -77,6 +86,8 @@ pub struct Status {
     /// By topic.
     pub delays: BTreeMap<String, Delays>,
     pub synced: bool,
+    /// Missing before 0.10.
+    pub connection: Option<Connection>,
     /// The reason; `null` if the agent is ready.
     pub not_ready: Option<String>,
     pub left: bool,

@@ -18,6 +18,9 @@ const VERSION: u32 = 1;
 struct Header {
     format: String,
     version: u32,
+    /// The agent was isolated, so the snapshot lacks what the other members had.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    incomplete: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -27,9 +30,17 @@ struct Trailer {
 
 /// Writes a snapshot. Each call may have another destination, such as the next chunk of an answer.
 #[derive(Default)]
-pub struct Writer(blake3::Hasher);
+pub struct Writer {
+    checksum: blake3::Hasher,
+    incomplete: bool,
+}
 
 impl Writer {
+    /// Marks the snapshot as that of an isolated agent.
+    pub fn incomplete() -> Writer {
+        Writer { incomplete: true, ..Writer::default() }
+    }
+
     pub fn record(&mut self, record: &Record, out: &mut dyn Write) -> io::Result<()> {
         self.begin(out)?;
         self.line(record, out)
@@ -37,20 +48,21 @@ impl Writer {
 
     pub fn finish(&mut self, out: &mut dyn Write) -> io::Result<()> {
         self.begin(out)?;
-        self.line(&Trailer { blake3: self.0.finalize().to_string() }, out)
+        self.line(&Trailer { blake3: self.checksum.finalize().to_string() }, out)
     }
 
     fn begin(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        match self.0.count() {
-            0 => self.line(&Header { format: FORMAT.to_owned(), version: VERSION }, out),
-            _ => Ok(()),
+        if self.checksum.count() > 0 {
+            return Ok(());
         }
+        let incomplete = self.incomplete;
+        self.line(&Header { format: FORMAT.to_owned(), version: VERSION, incomplete }, out)
     }
 
     fn line(&mut self, content: &impl Serialize, out: &mut dyn Write) -> io::Result<()> {
         let mut line = serde_json::to_vec(content)?;
         line.push(b'\n');
-        self.0.update(&line);
+        self.checksum.update(&line);
         out.write_all(&line)
     }
 }
@@ -61,6 +73,7 @@ pub struct Reader<R> {
     checksum: blake3::Hasher,
     lines: u64,
     ended: bool,
+    incomplete: bool,
 }
 
 impl<R: BufRead> Reader<R> {
@@ -68,14 +81,25 @@ impl<R: BufRead> Reader<R> {
         // The other kinds of backup are no text, so this comes before the decoding.
         Kind::Snapshot.refuse_others(source.fill_buf().map_err(|error| error.to_string())?)?;
         let source = Decoder::new(source);
-        let mut reader = Reader { source, checksum: blake3::Hasher::new(), lines: 0, ended: false };
+        let mut reader = Reader {
+            source,
+            checksum: blake3::Hasher::new(),
+            lines: 0,
+            ended: false,
+            incomplete: false,
+        };
         let line = reader.line()?.unwrap_or_default();
         let header = serde_json::from_slice::<Header>(&line).ok();
-        match header.filter(|header| header.format == FORMAT).map(|header| header.version) {
-            Some(VERSION) => Ok(reader),
-            Some(other) => Err(format!("snapshot of version {other}: this release reads version {VERSION}")),
+        match header.filter(|header| header.format == FORMAT) {
+            Some(Header { version: VERSION, incomplete, .. }) => Ok(Reader { incomplete, ..reader }),
+            Some(Header { version, .. }) => Err(format!("snapshot of version {version}: this release reads version {VERSION}")),
             None => Err("not a snapshot: expected a file from `tidings kv backup`; `tidings kv import` reads exported keys".to_owned()),
         }
+    }
+
+    /// Whether an isolated agent has saved the snapshot.
+    pub fn is_incomplete(&self) -> bool {
+        self.incomplete
     }
 
     fn record(&mut self) -> Result<Option<Record>, String> {

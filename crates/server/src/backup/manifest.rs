@@ -27,6 +27,9 @@ pub struct Manifest {
     /// with later signed state, which a restore would overwrite.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<String>,
+    /// The agent was isolated, so the backup lacks what the other members had.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub incomplete: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ fn each_read_of_an_agent_that_has_not_joined_says_so_in_one_line() {
     let (agent, dir) =
         (Agent::start("a", &["--join", &free_address()]), tempfile::tempdir().unwrap());
     let shell = Shell { agent: &agent, folder: dir.path() };
-    for line in [
+    let refused = [
         "services",
         "services --json",
         "maintenance list",
@@ -25,10 +25,6 @@ fn each_read_of_an_agent_that_has_not_joined_says_so_in_one_line() {
         "ring status",
         "store get k",
         "consensus status",
-    ] {
-        shell.refuses(line, 1, "this agent is not ready");
-    }
-    for line in [
         "members --json",
         "flag list",
         "keyspace list",
@@ -36,14 +32,15 @@ fn each_read_of_an_agent_that_has_not_joined_says_so_in_one_line() {
         "aggregate list",
         "kv conflicts",
         "query ping",
-        "service register web",
-    ] {
-        let warnings = shell.warnings(line);
-        assert!(
-            warnings.contains("is not ready") && warnings.lines().count() == 1,
-            "{line}: {warnings}"
-        );
-    }
+    ];
+    // The agent holds each request for some seconds, in case that it joins.
+    std::thread::scope(|scope| {
+        for line in &refused {
+            scope.spawn(|| shell.refuses(line, 1, "this agent has not joined its cluster"));
+        }
+        let warnings = shell.warnings("service register web");
+        assert!(warnings.contains("is not ready") && warnings.lines().count() == 1, "{warnings}");
+    });
     assert_eq!(shell.warnings("tags list"), "");
 }
 

@@ -9,13 +9,13 @@ use tidings_server::backup::manifest::{ACL_FILE, Checksum, Manifest};
 use tidings_server::failure::Failure;
 
 use super::{Step, folder};
-use crate::backup;
+use crate::backup::{self, Extent};
 use crate::client::Client;
 use crate::input::read_json;
 use crate::output::warn;
 use crate::running::block_on;
 
-pub(super) fn save(agent: &Client, folder: &Path) -> Result<Option<Checksum>, Failure> {
+pub(super) fn save(agent: &Client, folder: &Path) -> Result<Option<(Checksum, Extent)>, Failure> {
     let answer = block_on(agent.answer(Method::GET, "/v1/acl/roles", Bytes::new()))?;
     match answer.status {
         // The agent has no ACLs.
@@ -27,8 +27,8 @@ pub(super) fn save(agent: &Client, folder: &Path) -> Result<Option<Checksum>, Fa
         _ => {
             answer.into_body()?;
             let path = folder.join(ACL_FILE);
-            backup::save_acl(agent, &path)?;
-            folder::checksum(&path).map(Some)
+            let extent = backup::save_acl(agent, &path)?;
+            Ok(Some((folder::checksum(&path)?, extent)))
         }
     }
 }

@@ -14,9 +14,10 @@ mod survivors;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
-use tidings_server::api::status::Status;
+use tidings_server::api::status::{Connection, Status};
 use tidings_server::failure::Failure;
 
+use crate::backup::{Extent, incomplete};
 use crate::client::Client;
 use crate::input::read_json;
 use crate::output::plain;
@@ -55,7 +56,10 @@ pub(crate) fn save(agent: &Client, flags: &Backup) -> Result<(), Failure> {
         Some(keep) => series::extend(&flags.folder, keep, |folder| save::save(agent, folder)),
         None => save::save(agent, &flags.folder),
     };
-    saved.map_err(|failure| with_rights(failure, rights))
+    match saved.map_err(|failure| with_rights(failure, rights))? {
+        Extent::Complete | Extent::WithoutSkippedRecords => Ok(()),
+        Extent::Isolated => Err(incomplete("the backup")),
+    }
 }
 
 pub(crate) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
@@ -105,6 +109,7 @@ impl<'a> Step<'a> {
 /// What the agent's cluster has.
 struct Cluster {
     name: String,
+    is_isolated: bool,
     has_log: bool,
     has_ring: bool,
     gossip_keys: u64,
@@ -122,6 +127,7 @@ impl Cluster {
         }
         Ok(Cluster {
             name: status.cluster,
+            is_isolated: status.connection == Some(Connection::Isolated),
             has_log: status.consensus.is_some_and(|it| it.log.is_some()),
             has_ring: status.store.is_some_and(|it| it.epoch.is_some()),
             requires_signatures: status.signatures.is_some_and(|it| it.mode == "require"),

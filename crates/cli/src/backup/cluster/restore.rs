@@ -1,7 +1,7 @@
 //! `tidings restore`: checks the folder and the cluster, asks, and only then writes.
 
 use std::io::{IsTerminal, stdin};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tidings_server::backup::manifest::{Manifest, SNAPSHOT_FILE};
 use tidings_server::failure::{Failure, print_error};
@@ -16,6 +16,8 @@ use crate::{backup, origin};
 
 /// The time that a person gets to stop the restore of a new cluster.
 const PAUSE: Duration = Duration::from_secs(10);
+const SYNC_WAIT: Duration = Duration::from_secs(15);
+const SYNC_POLL: Duration = Duration::from_millis(250);
 
 /// What the cluster has when the restore begins.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,9 +36,13 @@ pub(super) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
         manifest.cluster,
         timestamp(manifest.taken_ms)
     );
+    if manifest.incomplete {
+        backup::warn_of_incomplete("the backup");
+    }
     if flags.dry_run {
         let files = Vec::from_iter(manifest.files().map(|(name, _)| name)).join(", ");
-        return print_line(&format!("The {backup} is complete: {files}."));
+        let state = if manifest.incomplete { "is intact, but incomplete" } else { "is complete" };
+        return print_line(&format!("The {backup} {state}: {files}."));
     }
     let (cluster, start, missing) = survey(agent, &manifest).map_err(untouched)?;
     origin::compare(&manifest, &cluster.name);
@@ -85,19 +91,38 @@ fn survey(agent: &Client, manifest: &Manifest) -> Result<(Cluster, Start, Vec<St
         false => (cluster, empty, missing),
     };
 
-    let lacks_log = manifest.consensus.is_some() && !cluster.has_log;
-    let lacks_ring = manifest.store.is_some() && !cluster.has_ring;
-    if !lacks_log && !lacks_ring {
+    if !lacks_log_or_ring(&cluster, manifest) {
         return Ok(with_start(cluster));
     }
+    sync(agent, manifest).map(with_start)
+}
 
-    let patient = agent.patient();
-    let agreement = patient.get("/v1/tidings/agreement?timeout=15s");
-    // A member that never answers must not prevent the restore of a new cluster.
-    if block_on(Progress::new().during("syncing with the members", agreement)).is_err() {
-        warn("this agent is not in sync with all members: `tidings status --wait` names them");
+fn lacks_log_or_ring(cluster: &Cluster, manifest: &Manifest) -> bool {
+    manifest.consensus.is_some() && !cluster.has_log
+        || manifest.store.is_some() && !cluster.has_ring
+}
+
+/// Gives the agent time to get what the other members have.
+fn sync(agent: &Client, manifest: &Manifest) -> Result<Cluster, Failure> {
+    let (patient, end) = (agent.patient(), Instant::now() + SYNC_WAIT);
+    loop {
+        let left = end.saturating_duration_since(Instant::now()).max(SYNC_POLL);
+        let path = format!("/v1/tidings/agreement?timeout={}ms", left.as_millis());
+        let agreed =
+            block_on(Progress::new().during("syncing with the members", patient.get(&path)));
+        let cluster = Cluster::of(agent)?;
+        if agreed.is_ok() || !lacks_log_or_ring(&cluster, manifest) {
+            return Ok(cluster);
+        }
+
+        // A member that never answers must not prevent the restore of a new cluster.
+        if end <= Instant::now() {
+            warn("this agent is not in sync with all members: `tidings status --wait` says why");
+            return Ok(cluster);
+        }
+        // An isolated agent refuses at once, although it may be syncing with a survivor.
+        std::thread::sleep(SYNC_POLL);
     }
-    Cluster::of(agent).map(with_start)
 }
 
 /// The ring needs a log, the store a ring, and the strong keys of the snapshot need their prefixes.

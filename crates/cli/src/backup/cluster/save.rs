@@ -10,9 +10,9 @@ use super::{Cluster, folder, unfinished};
 use crate::backup;
 use crate::backup::Extent;
 use crate::client::Client;
-use crate::output::print_line;
+use crate::output::{print_line, warn};
 
-pub(super) fn save(agent: &Client, folder: &Path) -> Result<(), Failure> {
+pub(super) fn save(agent: &Client, folder: &Path) -> Result<Extent, Failure> {
     let cluster = Cluster::of(agent)?;
     folder::create(folder)?;
     let saved = save_files(agent, &cluster, folder)
@@ -23,9 +23,12 @@ pub(super) fn save(agent: &Client, folder: &Path) -> Result<(), Failure> {
 
     let outcome = match extent {
         Extent::Complete => "is complete",
-        Extent::WithoutSkippedRecords | Extent::CutOff => "can be restored, but may lack keys",
+        Extent::WithoutSkippedRecords => "can be restored, but may lack keys",
+        // The command fails, and a closed output must not turn that into a success.
+        Extent::Isolated => return Ok(extent),
     };
-    print_line(&format!("The backup of the cluster {:?} {outcome}.", cluster.name))
+    print_line(&format!("The backup of the cluster {:?} {outcome}.", cluster.name))?;
+    Ok(extent)
 }
 
 /// The snapshot comes last, because a restore writes its strong keys over those of the log.
@@ -35,19 +38,28 @@ fn save_files(
     folder: &Path,
 ) -> Result<(Manifest, Extent), Failure> {
     let taken_ms = os::unix_ms();
-    let consensus = match cluster.has_log {
+    if cluster.is_isolated && cluster.has_log {
+        warn("the backup leaves out the Raft log and any store, which need a quorum");
+    }
+    let consensus = match cluster.has_log && !cluster.is_isolated {
         true => Some(super::log::save(agent, folder)?),
         _ => None,
     };
-    let store = match cluster.has_ring {
+    let store = match cluster.has_ring && !cluster.is_isolated {
         true => Some(super::ring::save(agent, folder)?),
         _ => None,
     };
-    let acl = super::acl::save(agent, folder)?;
+    let (acl, acl_extent) = super::acl::save(agent, folder)?.unzip();
     let path = folder.join(SNAPSHOT_FILE);
     let extent = backup::save_all(agent, &path, cluster.gossip_keys)?;
     let snapshot = folder::checksum(&path)?;
     let members = super::holders::save(agent, cluster)?;
+
+    // The state of the agent can change between two files.
+    let incomplete =
+        cluster.is_isolated || [Some(extent), acl_extent].contains(&Some(Extent::Isolated));
     let cluster = cluster.name.clone();
-    Ok((Manifest { cluster, taken_ms, consensus, store, snapshot, acl, members }, extent))
+    let manifest =
+        Manifest { cluster, taken_ms, consensus, store, snapshot, acl, members, incomplete };
+    Ok((manifest, if incomplete { Extent::Isolated } else { extent }))
 }

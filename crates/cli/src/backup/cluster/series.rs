@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use tidings_files::{DirectoryLock, if_present, private};
-use tidings_server::backup::manifest;
+use tidings_server::backup::manifest::{self, Manifest};
 use tidings_server::failure::Failure;
 use tidings_server::os;
 
 use super::folder::{failed, invalid};
+use crate::backup::Extent;
 use crate::output::{print_line, timestamp};
 
 /// It sorts by time, and has no colon, which some file systems refuse.
@@ -20,15 +21,17 @@ const LOCK_FILE: &str = ".lock";
 #[derive(Default)]
 struct Series {
     complete: Vec<PathBuf>,
+    /// Those of an isolated agent.
+    incomplete: Vec<PathBuf>,
     unfinished: Vec<PathBuf>,
 }
 
-/// Adds a backup. No complete one is removed unless that has succeeded.
+/// Adds a backup. Only a complete one displaces a complete one, and any displaces the incomplete ones.
 pub(super) fn extend(
     parent: &Path,
     keep: NonZeroUsize,
-    save: impl FnOnce(&Path) -> Result<(), Failure>,
-) -> Result<(), Failure> {
+    save: impl FnOnce(&Path) -> Result<Extent, Failure>,
+) -> Result<Extent, Failure> {
     if parent == "-" || parent.is_file() || parent.join(manifest::FILE).exists() {
         return Err(invalid(parent, "with --keep, expected a folder that is not a backup itself"));
     }
@@ -46,23 +49,33 @@ pub(super) fn extend(
     earlier.unfinished.iter().try_for_each(|folder| remove(folder))?;
 
     let folder = parent.join(timestamp(os::unix_ms()).strftime(NAME).to_string());
-    save(&folder)?;
+    let extent = save(&folder)?;
 
     // The new one is not among these, so it stays even if the clock was set back.
-    let outdated = &earlier.complete[..earlier.complete.len().saturating_sub(keep.get() - 1)];
+    let displaced = match extent {
+        Extent::Isolated => 0,
+        _ => earlier.complete.len().saturating_sub(keep.get() - 1),
+    };
+    let outdated = [&earlier.complete[..displaced], &earlier.incomplete].concat();
     outdated.iter().try_for_each(|folder| remove(folder))?;
     outdated.iter().try_for_each(|folder| print_line(&format!("removed {}", folder.display())))?;
-    print_line(&format!("It is in {}", folder.display()))
+    print_line(&format!("It is in {}", folder.display()))?;
+    Ok(extent)
 }
 
-/// The newest complete backup in a series. Any other path stands for itself.
+/// The newest complete backup in a series, or else an incomplete one. Any other path stands for itself.
 pub(super) fn choose(path: &Path) -> Result<PathBuf, Failure> {
     if !path.is_dir() || path.join(manifest::FILE).exists() {
         return Ok(path.to_owned());
     }
 
     let series = Series::read(path).map_err(|error| failed(path, &error))?;
-    let Some((newest, older)) = series.complete.split_last() else { return Ok(path.to_owned()) };
+    let Some((newest, older)) = series.complete.split_last() else {
+        return Ok(series.incomplete.last().map_or(path, PathBuf::as_path).to_owned());
+    };
+    for folder in &series.incomplete {
+        print_line(&format!("passing over {}, which is incomplete", folder.display()))?;
+    }
     older.iter().try_for_each(|folder| print_line(&format!("found {}", folder.display())))?;
     print_line(&format!("taking the newest, {}", newest.display()))?;
     Ok(newest.clone())
@@ -75,6 +88,7 @@ impl Series {
             let entry = entry?;
             if entry.file_type()?.is_dir() && entry.file_name().to_str().is_some_and(is_dated) {
                 match entry.path().join(manifest::FILE).try_exists()? {
+                    true if is_incomplete(&entry.path()) => series.incomplete.push(entry.path()),
                     true => series.complete.push(entry.path()),
                     false => series.unfinished.push(entry.path()),
                 }
@@ -82,8 +96,15 @@ impl Series {
         }
 
         series.complete.sort();
+        series.incomplete.sort();
         Ok(series)
     }
+}
+
+/// A manifest that cannot be read does not count, so that its restore reports the cause.
+fn is_incomplete(folder: &Path) -> bool {
+    let file = fs::File::open(folder.join(manifest::FILE));
+    file.is_ok_and(|file| Manifest::read(file).is_ok_and(|manifest| manifest.incomplete))
 }
 
 fn is_dated(name: &str) -> bool {
