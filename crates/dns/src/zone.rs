@@ -9,6 +9,7 @@ use hickory_proto::rr::rdata::name::{NS, PTR};
 use hickory_proto::rr::rdata::{SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use tidings::Node;
+use tidings::members::ConnectionState;
 use tidings::services::lookup::CutOff;
 use tidings_server::acl::{Acl, Resource};
 use tidings_server::config::dns::DnsAnswers;
@@ -152,7 +153,12 @@ impl Zone {
         Question { domain, kind, .. }: Question<'_>,
         own_domain: Option<&Domain>,
     ) -> Answer {
+        let is_joining = self.services.directory.node.connection() == ConnectionState::Joining;
         let mut answer = match found {
+            // Its own instances would pass for all, and get every client.
+            Some(Found { offer: Some(_), .. }) if is_joining => {
+                Answer::error(ResponseCode::ServFail)
+            }
             Some(found) => self.complete(found, kind).await,
             // An agent that has not joined cannot know that a name does not exist.
             None if self.services.directory.node.joined_within(Duration::ZERO).await.is_err() => {

@@ -26,10 +26,10 @@ use tidings_server::handlers::Read;
 use tidings_server::tls::Listeners;
 use tokio::sync::mpsc;
 
-use self::server::Routes;
 use self::server::serve::serve;
 use self::server::traffic::RouteTraffic;
 use self::server::work::{NO_ADDRESS, Workers};
+use self::server::{Claim, Routes};
 
 pub use consul::acl_trials; // for its fuzz target
 pub use consul::bodies; // for its fuzz target
@@ -87,6 +87,7 @@ pub fn router(app: Arc<App>) -> impl Future<Output = Result<Pipeline, Stopped>> 
         server::work::detach(async move { shared.keys.follow().await });
         let shared = Arc::clone(&app);
         server::work::detach(async move { shared.samples.take(&shared.node).await });
+        server::work::detach(consul::early::release_at_join(Arc::clone(&app)));
         server::work::detach(consul::administrators::serve(Arc::clone(&app)));
         server::work::detach(native::keep_announcing(Arc::clone(&app)));
         server::work::detach(native::keep_watch(Arc::clone(&app)));
@@ -133,5 +134,5 @@ fn routes() -> Routes {
         .merge(consul::routes())
         .merge(consul::own_acl_routes())
         .merge(native::routes())
-        .or_else(consul::no_endpoint)
+        .or_else(Claim::Local, consul::no_endpoint)
 }

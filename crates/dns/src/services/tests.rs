@@ -143,6 +143,31 @@ async fn the_name_of_a_port_finds_the_instances_that_have_it() {
     assert_eq!(count(&dns, "api.service.grpc.port", A).await, Ok(1));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_joining_agent_does_not_pass_its_own_instance_off_as_the_whole_service() {
+    let network = Network::seeded(1);
+    let seed = network.node("seed").start().await.unwrap();
+    let start = async || network.node("a").data_dir("a").join([seed.addr()]).start().await.unwrap();
+    let node = start().await;
+    node.joined().await.unwrap();
+    let web = || Service { address: "192.0.2.1".to_owned(), ..Service::new("web", 1) };
+    node.services().register(web()).await.unwrap();
+    network.crash("a");
+
+    network.partition(["a"]);
+    let node = start().await;
+    drop(node.services().replace(web()));
+    sleep(STEP).await;
+    let zone = Zone::new(node.clone(), "dc1", DnsAnswers::default()).unwrap();
+    let dns = Responder::new(zone, Recursors::new(&DnsAnswers::default()));
+    assert_eq!(count(&dns, "web.service.consul.", A).await, Err(ResponseCode::ServFail));
+
+    network.heal();
+    node.joined().await.unwrap();
+    sleep(STEP * 50).await;
+    assert_eq!(count(&dns, "web.service.consul.", A).await, Ok(1));
+}
+
 /// `a` answers. `b` has the primary of `db`, and `c` a replica with IPv6.
 async fn cluster() -> (Network, Vec<Node>, Responder) {
     let network = Network::seeded(1);

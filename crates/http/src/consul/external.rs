@@ -18,21 +18,21 @@ use tidings_server::checks::{Source, check_namespace, named_ports, service_port}
 use tidings_server::document::Fields;
 
 use super::administrators::pass_on;
-use super::lookup::may_look_up;
 use super::registering::{External, may_offer};
 use crate::server::Need::ByName;
 use crate::server::audited::recording;
 use crate::server::leave::end_sessions;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, Routes, body_within, json};
+use crate::server::{ApiError, App, Caller, Claim, Routes, body_within, json};
 
 /// Bytes of a request. A longer one is refused.
 const BODY_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) fn routes() -> Routes {
-    Routes::new().put("/v1/catalog/register", ByName, register).put(
+    Routes::new().put("/v1/catalog/register", ByName, Claim::Spreads, register).put(
         "/v1/catalog/deregister",
         ByName,
+        Claim::Spreads,
         deregister,
     )
 }
@@ -47,7 +47,7 @@ async fn register(
     if let Some(answer) = super::sites::change_catalog(&app, &caller, &uri, &body).await {
         return answer;
     }
-    let (node, fields) = request(&app, &uri, &body).await?;
+    let (node, fields) = request(&app, &uri, &body)?;
     let registration = addition(node.clone(), &fields)?;
     may_register(&app, &caller, &node, &fields)?;
 
@@ -68,7 +68,7 @@ async fn deregister(
     if let Some(answer) = super::sites::change_catalog(&app, &caller, &uri, &body).await {
         return answer;
     }
-    let (node, fields) = request(&app, &uri, &body).await?;
+    let (node, fields) = request(&app, &uri, &body)?;
     let external = app.node.services().external();
     let ids = removal(&fields)?;
     let failed = external.failed_member(&node);
@@ -185,9 +185,9 @@ fn may_register(app: &App, caller: &Caller, name: &str, fields: &Fields) -> Resu
     Ok(())
 }
 
-async fn request(app: &App, uri: &Uri, body: &[u8]) -> Result<(String, Fields), ApiError> {
+fn request(app: &App, uri: &Uri, body: &[u8]) -> Result<(String, Fields), ApiError> {
     let request = parse(body, app.datacenter())?;
-    may_look_up(app, &Query::parse(uri.query().unwrap_or_default())).await?;
+    Query::parse(uri.query().unwrap_or_default()).check_at(app)?;
     Ok(request)
 }
 

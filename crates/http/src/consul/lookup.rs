@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use tidings::Stopped;
 use tidings::services::lookup::CutOff;
@@ -20,10 +20,9 @@ use super::selection::{Distances, PARAMETERS, Selection};
 use crate::server::answers::{Answer, Data, Encoding, Rendered};
 use crate::server::blocking::{self, IndexKind, Wait};
 use crate::server::indexes::Position;
-use crate::server::publication::JOIN_WAIT;
 use crate::server::query::{Query, path_bytes};
 use crate::server::work::{self, Meter};
-use crate::server::{ApiError, App, Caller, Need, Routes, gzip, staleness};
+use crate::server::{ApiError, App, Caller, Claim, Need, Routes, gzip, staleness};
 
 pub(super) struct Endpoint {
     /// If it ends with a slash, a name follows, which can contain further slashes.
@@ -89,23 +88,16 @@ pub(super) fn routes(endpoints: &'static [Endpoint]) -> Routes {
             Arc::new(Lookup::new(app, caller, endpoint, &request.into_parts().0)).answer()
         };
         match endpoint.path.ends_with('/') {
-            true => routes.quick_get(&format!("{}{{*name}}", endpoint.path), Need::ByName, handler),
+            true => routes.quick_get(
+                &format!("{}{{*name}}", endpoint.path),
+                Need::ByName,
+                Claim::Replica,
+                handler,
+            ),
             false => routes,
         }
-        .quick_get(endpoint.path, Need::ByName, handler)
+        .quick_get(endpoint.path, Need::ByName, Claim::Replica, handler)
     })
-}
-
-/// Checks the parameters that all lookups share, and that this agent knows the catalog. After an
-/// empty answer, a proxy would drop all its backends; after an error, it keeps them.
-pub(super) async fn may_look_up(app: &App, query: &Query) -> Result<(), ApiError> {
-    query.check_at(app)?;
-    if app.has_joined() {
-        return Ok(());
-    }
-    // The box keeps parked requests small.
-    let joined = Box::pin(app.node.joined_within(JOIN_WAIT)).await;
-    joined.map_err(|error| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
 impl From<CutOff> for ApiError {
@@ -154,7 +146,7 @@ impl Lookup {
         if self.name.is_empty() && self.endpoint.path.ends_with('/') {
             return Err(ApiError::bad(format!("Missing {}", self.endpoint.name)));
         }
-        may_look_up(&self.app, &self.query).await?;
+        self.query.check_at(&self.app)?;
 
         let mut answer = match Wait::parse(&self.query)? {
             wait if wait.may_block() => Box::pin(self.wait(wait)).await?,
@@ -405,7 +397,6 @@ impl Lookup {
         let mut headers = if self.copy.is_some() {
             blocking::headers(index)
         } else {
-            staleness::check_consistent(&self.app, &self.query)?;
             staleness::headers(&self.app, index)
         };
         headers
@@ -419,7 +410,7 @@ impl Lookup {
         let body = answer.body.expect("it was asked for");
         match body.last_known {
             Some(_) if self.query.has("consistent") => return Err(CutOff.into()),
-            Some(since) => blocking::mark_as_last_known(&mut headers, since.elapsed()),
+            Some(since) => staleness::mark(&mut headers, since.elapsed()),
             None => {}
         }
         body.response(headers, self.encoding).await

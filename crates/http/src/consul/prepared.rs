@@ -17,7 +17,6 @@ use tidings_server::audit::{Action, Change};
 use tidings_server::prepared::{Definition, QueryError};
 
 use super::administrators::pass_on;
-use super::lookup::may_look_up;
 use super::selection::DESCRIBING_STEPS;
 use super::shape;
 use crate::server::Need::ByName;
@@ -25,7 +24,9 @@ use crate::server::audited::{Created, recording};
 use crate::server::blocking::{self, Wait};
 use crate::server::body::json_body;
 use crate::server::query::{Query, path_bytes};
-use crate::server::{ApiError, App, Caller, Routes, body_within, json, staleness, streamed, work};
+use crate::server::{
+    ApiError, App, Caller, Claim, Routes, body_within, json, staleness, streamed, work,
+};
 
 /// A request that reads or runs a query.
 struct Reading<'a> {
@@ -53,15 +54,26 @@ struct Saved {
 const NAME_BYTES_MAX: usize = 4096;
 
 pub(super) fn routes() -> Routes {
-    write_routes().get("/v1/query", ByName, read).get("/v1/query/{*id}", ByName, read).compressed()
+    let reads = Claim::Varies(claim_of_read);
+    write_routes()
+        .get("/v1/query", ByName, reads, read)
+        .get("/v1/query/{*id}", ByName, reads, read)
+        .compressed()
+}
+
+/// The query of another site comes from a copy, which has an age of its own.
+fn claim_of_read(app: &App, uri: &Uri) -> Claim {
+    match super::sites::other_site(app, &Query::parse(uri.query().unwrap_or_default())) {
+        Some(_) => Claim::Relayed,
+        None => Claim::Replica,
+    }
 }
 
 pub(super) fn write_routes() -> Routes {
-    Routes::new().post("/v1/query", ByName, save).put("/v1/query/{*id}", ByName, save).delete(
-        "/v1/query/{*id}",
-        ByName,
-        delete,
-    )
+    Routes::new()
+        .post("/v1/query", ByName, Claim::Spreads, save)
+        .put("/v1/query/{*id}", ByName, Claim::Spreads, save)
+        .delete("/v1/query/{*id}", ByName, Claim::Spreads, delete)
 }
 
 /// What follows `/v1/query/`: an ID, or a name with `execute` or `explain`.
@@ -106,7 +118,7 @@ async fn save(
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_BYTES_MAX, "query").await?;
-    may_look_up(&app, &query).await?;
+    query.check_at(&app)?;
     let (id, new) = (id_in(&uri), parse(&body, caller.is_other_site())?);
     let changes = vec![Change::new(Action::Write, "query", &new.name)];
 
@@ -136,7 +148,7 @@ async fn delete(
     query: Query,
     uri: Uri,
 ) -> Result<Response, ApiError> {
-    may_look_up(&app, &query).await?;
+    query.check_at(&app)?;
     let id = id_in(&uri);
     let known = app.queries.table().get(&id).cloned();
     let deleted = known.map(|query| Change::new(Action::Delete, "query", &query.name));
@@ -151,7 +163,7 @@ impl Reading<'_> {
     /// All queries, if the ID is empty.
     async fn list(&self, id: &str) -> Result<Response, ApiError> {
         let Reading { app, caller, query } = *self;
-        may_look_up(app, query).await?;
+        query.check_at(app)?;
         let wait = Wait::parse(query)?;
         if id.is_empty() {
             wait.follow(app.catalog.queries(), |stored| stored.index).await?;
@@ -168,7 +180,7 @@ impl Reading<'_> {
     }
 
     async fn explain(&self, name: &str) -> Result<Response, ApiError> {
-        let home = self.home().await?;
+        let home = self.home()?;
         let found = self.app.queries.resolve(&home, name, &|site| self.rights_in(site)).await;
         let found = found.map_err(|error| refusal(self.caller, error))?;
         ApiError::unless(
@@ -179,16 +191,13 @@ impl Reading<'_> {
     }
 
     async fn execute(&self, name: &str, client: Option<IpAddr>) -> Result<Response, ApiError> {
-        let (home, limit, queries) = (self.home().await?, self.limit()?, &self.app.queries);
+        let (home, limit, queries) = (self.home()?, self.limit()?, &self.app.queries);
         let found = queries.run(&home, name, &|site| self.rights_in(site)).await;
         let found = found.map_err(|error| refusal(self.caller, error))?;
         if found.is_last_known && self.query.has("consistent") {
             return Err(CutOff.into());
         }
         let is_own = |site: &str| site.eq_ignore_ascii_case(self.app.datacenter());
-        if is_own(&home) {
-            staleness::check_consistent(self.app, self.query)?;
-        }
         let own_age = staleness::age(self.app).filter(|_| is_own(&found.site));
         let (age, is_old) =
             (own_age.unwrap_or(found.age), own_age.is_some() || found.is_last_known);
@@ -229,11 +238,11 @@ impl Reading<'_> {
     }
 
     /// The site that stores the query.
-    async fn home(&self) -> Result<String, ApiError> {
+    fn home(&self) -> Result<String, ApiError> {
         let named = self.query.text("dc").filter(|it| !it.is_empty());
         let home = named.unwrap_or_else(|| self.app.datacenter().to_owned());
         self.query.check_common(&home)?;
-        may_look_up(self.app, &Query::default()).await.map(|()| home)
+        Ok(home)
     }
 
     fn limit(&self) -> Result<usize, ApiError> {

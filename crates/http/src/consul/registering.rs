@@ -45,10 +45,13 @@ pub(super) fn may_change(app: &App, caller: &Caller, id: Option<&str>) -> Result
 /// An unknown check passes, because clients register again after its 404.
 pub(super) fn may_change_check(app: &App, caller: &Caller, id: &str) -> Result<(), ApiError> {
     let service = app.registrar.service_of(id);
-    let exists =
-        || service.is_some() || app.registrar.checks_of(None).iter().any(|it| it.check.id == id);
     may_change(app, caller, service.as_deref())
-        .or_else(|it| if exists() { Err(it) } else { Ok(()) })
+        .or_else(|it| if has_check(app, id) { Err(it) } else { Ok(()) })
+}
+
+pub(super) fn has_check(app: &App, id: &str) -> bool {
+    app.registrar.service_of(id).is_some()
+        || app.registrar.checks_of(None).iter().any(|it| it.check.id == id)
 }
 
 /// An alias check shows the health of its target.

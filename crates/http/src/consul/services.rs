@@ -16,6 +16,7 @@ use tidings_server::checks::{CheckDefinition, Definition, Source, Unreported};
 use tidings_server::document::Fields;
 use tokio::time::timeout;
 
+use super::early::{self, Changed};
 use super::filter::{Element, Filter};
 use super::registering::{may_change, may_change_check, may_define, may_offer};
 use super::selection::DESCRIBING_STEPS;
@@ -143,7 +144,10 @@ pub(super) async fn register(
     let _room = app.registrar.reserve(Some(&definition.service), &definition.checks).await?;
     // Another request may have registered this id meanwhile.
     may_change(&app, &caller, Some(&id))?;
-    app.registrar.register(definition, only, warnings)?;
+    {
+        let _turn = early::begin(&app, &caller, Changed::Service(&definition))?;
+        app.registrar.register(definition, only, warnings)?;
+    }
     let response = changed(&app, true, Some(&id)).await?;
     Ok(recording(response, vec![Change::new(Action::Write, "service", id)]))
 }
@@ -154,7 +158,10 @@ pub(super) async fn deregister(
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
     may_change(&app, &caller, Some(&id))?;
-    let was_known = app.registrar.deregister(&id, "a request to its agent deregistered it");
+    let was_known = {
+        let _turn = early::begin(&app, &caller, Changed::Owner(Some(&id)))?;
+        app.registrar.deregister(&id, "a request to its agent deregistered it")
+    };
     changed(&app, was_known, Some(&id)).await
 }
 
@@ -178,7 +185,10 @@ pub(super) async fn register_check(
     may_change(&app, &caller, service.as_deref())?;
 
     let written = Change::new(Action::Write, "check", &check.id);
-    let known = app.registrar.add_check(check, service.as_deref(), fields.warnings())?;
+    let known = {
+        let _turn = early::begin(&app, &caller, Changed::NewCheck(service.as_deref(), &check))?;
+        app.registrar.add_check(check, service.as_deref(), fields.warnings())?
+    };
     Ok(recording(changed(&app, known, service.as_deref()).await?, vec![written]))
 }
 
@@ -189,7 +199,11 @@ pub(super) async fn deregister_check(
 ) -> Result<Response, ApiError> {
     may_change_check(&app, &caller, &id)?;
     let service = app.registrar.service_of(&id);
-    if !app.registrar.remove_check(&id) {
+    let was_known = {
+        let _turn = early::begin(&app, &caller, Changed::Check(&id))?;
+        app.registrar.remove_check(&id)
+    };
+    if !was_known {
         return Err(unknown_check(&app, &id));
     }
     changed(&app, true, service.as_deref()).await
@@ -245,7 +259,11 @@ async fn report(
     output: String,
 ) -> Result<Response, ApiError> {
     may_change_check(app, caller, id)?;
-    app.registrar.report(id, health, output).map_err(|refusal| match refusal {
+    let reported = {
+        let _turn = early::begin(app, caller, Changed::Check(id))?;
+        app.registrar.report(id, health, output)
+    };
+    reported.map_err(|refusal| match refusal {
         Unreported::Unknown => unknown_check(app, id),
         // Clients of Consul recognise this status and the start of the text.
         Unreported::NoTtl(kind) => ApiError::internal(format!(
@@ -265,15 +283,24 @@ pub(super) async fn maintain_service(
 ) -> Result<Response, ApiError> {
     may_change(&app, &caller, Some(&id))?;
     let reason = maintenance(&query)?;
-    changed(&app, app.registrar.maintain(Some(&id), reason)?, Some(&id)).await
+    let is_known = {
+        let _turn = early::begin(&app, &caller, Changed::Owner(Some(&id)))?;
+        app.registrar.maintain(Some(&id), reason)?
+    };
+    changed(&app, is_known, Some(&id)).await
 }
 
 pub(super) async fn maintain_node(
     State(app): State<Arc<App>>,
+    caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
     let reason = maintenance(&query)?;
-    changed(&app, app.registrar.maintain(None, reason)?, None).await
+    let is_known = {
+        let _turn = early::begin(&app, &caller, Changed::Owner(None))?;
+        app.registrar.maintain(None, reason)?
+    };
+    changed(&app, is_known, None).await
 }
 
 /// The reason, or `None` to end the maintenance.

@@ -17,7 +17,7 @@ use crate::server::blocking::Wait;
 use crate::server::budget::{Footprint, StrongRead};
 use crate::server::query::{Query, path_bytes};
 use crate::server::renderings::{self, Form, Shape};
-use crate::server::strong::{self, UsingConsensus};
+use crate::server::strong::{self, IN_LOG, UsingConsensus};
 use crate::server::{ApiError, App, Caller, Need, Routes, body_within, chunks, json};
 
 /// Enough for the largest session, however its JSON is written.
@@ -41,17 +41,18 @@ struct Record {
 }
 
 pub(super) fn routes() -> Routes {
-    let mut routes = Routes::new().put("/v1/session/create", Need::ByName, create).get(
+    let mut routes = Routes::new().put("/v1/session/create", Need::ByName, IN_LOG, create).get(
         "/v1/session/list",
         Need::ByName,
+        IN_LOG,
         list,
     );
     for end in ["", "{*name}"] {
         routes = routes
-            .put(&format!("/v1/session/destroy/{end}"), Need::ByName, destroy)
-            .urgent_put(&format!("/v1/session/renew/{end}"), Need::ByName, renew)
-            .quick_get(&format!("/v1/session/info/{end}"), Need::ByName, info)
-            .get(&format!("/v1/session/node/{end}"), Need::ByName, node);
+            .put(&format!("/v1/session/destroy/{end}"), Need::ByName, IN_LOG, destroy)
+            .urgent_put(&format!("/v1/session/renew/{end}"), Need::ByName, IN_LOG, renew)
+            .quick_get(&format!("/v1/session/info/{end}"), Need::ByName, IN_LOG, info)
+            .get(&format!("/v1/session/node/{end}"), Need::ByName, IN_LOG, node);
     }
     routes.needing_consensus()
 }

@@ -21,7 +21,7 @@ use crate::kv::strong::{record, size};
 use crate::server::audited::{Denial, recording};
 use crate::server::budget::{Footprint, StrongRead};
 use crate::server::query::Query;
-use crate::server::strong::{UsingConsensus, listed};
+use crate::server::strong::{IN_LOG, UsingConsensus, listed};
 use crate::server::{ApiError, Caller, Need, Routes, body_within, chunks, guard, json};
 
 /// Enough for the largest transaction in Base64, with the names of its fields.
@@ -34,7 +34,7 @@ struct Outcome {
 }
 
 pub(super) fn routes() -> Routes {
-    Routes::new().put(guard::TRANSACTIONS, Need::ByName, transact).needing_consensus()
+    Routes::new().put(guard::TRANSACTIONS, Need::ByName, IN_LOG, transact).needing_consensus()
 }
 
 async fn transact(

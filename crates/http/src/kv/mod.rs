@@ -3,6 +3,7 @@
 //! Both have the same rules for keys on gossip. Only `/v1/kv` reaches strong keys.
 
 pub(super) mod browse;
+pub(super) mod claims;
 pub(super) mod consul;
 pub(super) mod copied;
 mod gossip;

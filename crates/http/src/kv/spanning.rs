@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use axum::response::Response;
 use tidings::kv::EntryView;
 use tidings_consensus::model::{self, Age, Listing};
@@ -84,13 +83,13 @@ pub(super) async fn delete(
 }
 
 pub(super) async fn has_any(app: &App, scope: Scope<'_>, query: &Query) -> Result<bool, ApiError> {
-    let default = match app.node.consensus().place(scope.key, scope.is_prefix) {
-        Place::Strong => Consistency::Linearizable,
-        _ if app.keys.now().has_any(scope) => return Ok(true),
-        Place::Gossip => return Ok(false),
-        Place::Both => Consistency::Preferred,
-    };
-    Ok(!strong::list(app, scope, consistency(query, default), None).await?.entries.is_empty())
+    match app.node.consensus().place(scope.key, scope.is_prefix) {
+        Place::Gossip => return Ok(app.keys.now().has_any(scope)),
+        Place::Both if app.keys.now().has_any(scope) => return Ok(true),
+        Place::Strong | Place::Both => {}
+    }
+    let consistency = consistency(query, Consistency::Linearizable);
+    Ok(!strong::list(app, scope, consistency, None).await?.entries.is_empty())
 }
 
 async fn turns_strong(app: &App, scope: Scope<'_>) {
@@ -110,14 +109,11 @@ async fn read_both(
     wait: Option<service::Wait>,
     query: &Query,
 ) -> Result<Response, ApiError> {
-    let consistency = consistency(query, Consistency::Preferred);
+    let consistency = consistency(query, Consistency::Linearizable);
     let logged = match wait {
         Some(wait) => list_after_change(app, caller, scope, consistency, wait).await?,
         None => strong::list(app, scope, consistency, None).await?,
     };
-    let status = StatusCode::INTERNAL_SERVER_ERROR;
-    gossip::check_synced(app, scope).await.map_err(|error| ApiError { status, ..error })?;
-    staleness::check_consistent(app, query)?;
     let is_visible = |key: &[u8]| !strong::is_strong(app, key);
     let (gossiped, position) = {
         let mut keys = app.keys.now();

@@ -11,14 +11,14 @@ use axum::http::StatusCode;
 use axum::response::Response;
 
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Need, Routes};
+use crate::server::{ApiError, App, Claim, Need, Routes};
 
 /// A voter that cannot catch up blocks an update only for this long after its start.
 const CATCH_UP_MAX: Duration = Duration::from_secs(300);
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .quick_get("/readyz", Need::Nothing, readyz)
+        .quick_get("/readyz", Need::Nothing, Claim::Local, readyz)
         .sharing(Arc::new(AtomicBool::new(false)))
 }
 

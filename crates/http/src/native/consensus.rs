@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::server::body::body_until;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, Need, Routes, body_within, json};
+use crate::server::{ApiError, App, Caller, Claim, Need, Routes, body_within, json};
 
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
 /// How long a backup may take to arrive.
@@ -41,18 +41,28 @@ type Brief = Arc<Mutex<Option<(Result<Status, Error>, Instant)>>>;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .get("/v1/tidings/consensus", Need::Read(Operator), status)
+        .get("/v1/tidings/consensus", Need::Read(Operator), Claim::Relayed, status)
         .sharing(Brief::default())
         .merge(super::locks::routes())
-        .put("/v1/tidings/consensus/init", Need::Write(Operator), init)
-        .get("/v1/tidings/consensus/prefix", Need::AnyRight, prefixes)
-        .put("/v1/tidings/consensus/prefix", Need::Write(Operator), add_prefix)
-        .delete("/v1/tidings/consensus/prefix", Need::Write(Operator), cancel_prefix)
-        .put("/v1/tidings/consensus/voters", Need::Write(Operator), set_voters)
-        .get("/v1/tidings/consensus/backup", Need::Backup, backup)
-        .put("/v1/tidings/consensus/recover", Need::Restore, recover)
-        .delete("/v1/tidings/consensus/recover", Need::Restore, end_restoring)
-        .put("/v1/tidings/consensus/allow-locks", Need::Write(Operator), allow_locks)
+        .put("/v1/tidings/consensus/init", Need::Write(Operator), Claim::Relayed, init)
+        .get("/v1/tidings/consensus/prefix", Need::AnyRight, Claim::Replica, prefixes)
+        .put("/v1/tidings/consensus/prefix", Need::Write(Operator), Claim::Relayed, add_prefix)
+        .delete(
+            "/v1/tidings/consensus/prefix",
+            Need::Write(Operator),
+            Claim::Relayed,
+            cancel_prefix,
+        )
+        .put("/v1/tidings/consensus/voters", Need::Write(Operator), Claim::Relayed, set_voters)
+        .get("/v1/tidings/consensus/backup", Need::Backup, Claim::Local, backup)
+        .put("/v1/tidings/consensus/recover", Need::Restore, Claim::Local, recover)
+        .delete("/v1/tidings/consensus/recover", Need::Restore, Claim::Local, end_restoring)
+        .put(
+            "/v1/tidings/consensus/allow-locks",
+            Need::Write(Operator),
+            Claim::Relayed,
+            allow_locks,
+        )
 }
 
 async fn status(

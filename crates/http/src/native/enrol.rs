@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 
 use crate::server::query::Query;
 use crate::server::reported::{Inquiry, inquire};
-use crate::server::{ApiError, App, Caller, body_within, json};
+use crate::server::{ApiError, App, Caller, body_within, claims, json};
 
 /// Further hosts are asked once these have answered.
 const ASKED_AT_ONCE: usize = 32;
@@ -140,7 +140,7 @@ async fn read(app: &App, body: Body) -> Result<Application, ApiError> {
         return Err(ApiError::new(StatusCode::NOT_FOUND, "this agent has no issuer_key"));
     }
     // Until then it knows neither the members nor the revocations.
-    if !app.has_joined() {
+    if claims::is_joining(app) {
         return Err(refused(Denial::Unavailable("this agent has not joined yet".to_owned())));
     }
     let asked = Application::read(&String::from_utf8_lossy(&body));

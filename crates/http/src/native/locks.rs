@@ -19,7 +19,7 @@ use crate::server::hurried::Hurried;
 use crate::server::kept::Kept;
 use crate::server::page::Page;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, Need, Routes, json};
+use crate::server::{ApiError, App, Caller, Claim, Need, Routes, json};
 
 /// An answer that took several steps is reused this long for each step after the first.
 const REUSE_PER_STEP: Duration = Duration::from_millis(800);
@@ -30,7 +30,7 @@ type Recent = Kept<(String, usize), (Arc<api::Locks>, Instant), ANSWERS_MAX>;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .get("/v1/tidings/consensus/locks", Need::AnyRight, locks)
+        .get("/v1/tidings/consensus/locks", Need::AnyRight, Claim::Relayed, locks)
         .sharing(Arc::new(Recent::new()))
 }
 

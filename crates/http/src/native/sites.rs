@@ -11,12 +11,13 @@ use tidings_server::acl::Resource::Operator;
 use tidings_server::api::sites::{Gateway, Site};
 
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Need, Routes, json, millis};
+use crate::server::{ApiError, App, Claim, Need, Routes, json, millis};
 
 pub(super) fn routes() -> Routes {
-    Routes::new().get("/v1/tidings/sites", Need::Cluster, list).delete(
+    Routes::new().get("/v1/tidings/sites", Need::Cluster, Claim::Relayed, list).delete(
         "/v1/tidings/sites/{name}",
         Need::Write(Operator),
+        Claim::Spreads,
         remove,
     )
 }

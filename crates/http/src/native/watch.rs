@@ -22,7 +22,7 @@ use super::redaction;
 use crate::server::feed::{Cursor, Read};
 use crate::server::lines::{line, render, render_snapshot};
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller};
+use crate::server::{ApiError, App, Caller, claims};
 
 /// Watchers at once. One more gets 503.
 const WATCHERS_MAX: usize = 512;
@@ -74,7 +74,7 @@ pub(super) async fn watch(
         reader,
         caller,
         types,
-        at: At::start(&app, None),
+        at: At::first(&app),
         snapshot: None,
         given: 0,
         idle: Box::pin(tokio::time::sleep(HEARTBEAT_PERIOD)),
@@ -106,6 +106,9 @@ struct Lines {
 }
 
 enum At {
+    /// A snapshot would show this agent alone, and the old events of the cluster would follow it as
+    /// new ones. An error is no alternative, because an `EventSource` gives up after one.
+    Joining(Pin<Box<dyn Future<Output = ()> + Send>>),
     /// Waits for a snapshot of the members. `fell_behind` is the event that the watcher would have
     /// read next.
     Start {
@@ -117,6 +120,14 @@ enum At {
 }
 
 impl At {
+    fn first(app: &Arc<App>) -> At {
+        if !claims::is_joining(app) {
+            return At::start(app, None);
+        }
+        let app = Arc::clone(app);
+        At::Joining(Box::pin(async move { claims::joined(&app).await }))
+    }
+
     fn start(app: &App, fell_behind: Option<u64>) -> At {
         let restarts = app.feed.restarts();
         At::Start { snapshot: app.node.watch_members(), restarts, fell_behind }
@@ -151,6 +162,10 @@ impl Lines {
                 return Poll::Ready(Some(snapshot));
             }
             match &mut self.at {
+                At::Joining(joined) => {
+                    ready!(joined.as_mut().poll(cx));
+                    self.at = At::start(&self.app, None);
+                }
                 At::Reading(cursor) => {
                     match self.app.feed.read(self.reader, cursor, &self.types, cx.waker()) {
                         Read::Line(line, None) => return Poll::Ready(Some(line)),

@@ -132,6 +132,10 @@ pub struct App {
     pub(crate) tokens: watch::Sender<Option<Tokens>>,
     /// `None` if the settings turn ACLs off. [`App::acl`] says whether they apply now.
     pub acl: Option<Arc<Acl>>,
+    /// Whether the agent has joined, and has checked the changes from before that.
+    pub(crate) knows_policy: watch::Sender<bool>,
+    /// Locked during each of these changes, so that the check cannot pass between its steps.
+    pub(crate) early_change: Mutex<()>,
     pub audit: Audit,
     pub tls: Tls,
     pub enrolment: Arc<Enrolment>,
@@ -244,6 +248,8 @@ impl App {
             reloads,
             feed: feed::Feed::new(acl.is_some()),
             acl,
+            knows_policy: watch::Sender::new(false),
+            early_change: Mutex::default(),
             audit,
             tls,
             enrolment,

@@ -41,6 +41,8 @@ enum Origin {
     Client,
     /// Another member has passed its request on.
     Member,
+    /// A client whose rights are not known yet, because this agent has not joined.
+    Unchecked,
 }
 
 impl Secret {
@@ -105,6 +107,22 @@ impl Caller {
             accepts: Accepts::Any,
             is_filtered: false.into(),
         }))
+    }
+
+    /// The same caller, whose `presented` secret the cluster's policy has yet to judge.
+    pub(super) fn unchecked(&self, presented: Option<Secret>) -> Caller {
+        Caller(Arc::new(Identity {
+            rights: Arc::clone(&self.0.rights),
+            secret: self.0.secret.clone().or(presented),
+            known: self.0.known.clone(),
+            origin: Origin::Unchecked,
+            accepts: self.0.accepts,
+            is_filtered: false.into(),
+        }))
+    }
+
+    pub(crate) fn is_unchecked(&self) -> bool {
+        self.0.origin == Origin::Unchecked
     }
 
     pub(crate) fn accepting(&self, accepts: Accepts) -> Caller {
@@ -177,7 +195,7 @@ impl Caller {
     }
 
     pub(super) fn is_unknown(&self) -> bool {
-        self.0.known.is_none() && !self.is_trusted()
+        self.0.known.is_none() && !self.is_trusted() && !self.is_unchecked()
     }
 
     /// Whether something was left out of its answer.

@@ -212,6 +212,11 @@ pub(super) async fn identify(app: &App, acl: Option<&Arc<Acl>>, request: &Parts)
     Caller::new(secret, known)
 }
 
+/// The caller of a change that is checked at the join.
+pub(super) fn unchecked(caller: &Caller, request: &Parts) -> Caller {
+    caller.unchecked(presented(request).next().map(Secret::new))
+}
+
 /// Checks a request against the current rules.
 pub(super) fn check(
     app: &App,

@@ -9,6 +9,7 @@ pub(super) mod budget;
 mod caller;
 pub(super) mod can_stop;
 pub(super) mod chunks;
+pub(super) mod claims;
 pub(super) mod crossings;
 pub(super) mod digests;
 pub(super) mod error;
@@ -58,6 +59,7 @@ pub(super) mod work;
 pub use app::{AgentInfo, App, Setup};
 pub(super) use body::{body_within, json, millis};
 pub(super) use caller::Caller;
+pub(super) use claims::Claim;
 pub(super) use error::ApiError;
 pub(super) use routes::{Need, Routes};
 

@@ -19,7 +19,7 @@ use tidings_server::api::members::NODE_HEADER;
 
 use super::audited::Audited;
 use super::budget::{Budget, without_blocking};
-use super::publication::JOIN_WAIT;
+use super::claims::{self, BeforeJoin, Claim};
 use super::traffic::RouteTraffic;
 use super::{ApiError, App, Caller, Routes, error, guard, pass, staleness, strangers, work};
 
@@ -45,6 +45,8 @@ pub struct Pipeline {
     shortcut: Shortcut,
     budget: Budget,
     router: TowerToHyperService<Router>,
+    /// By the number of the route.
+    claims: Vec<Claim>,
     detour: Option<(Turn, TowerToHyperService<Router>)>,
     /// `None` if the requests come from other agents, which have counted them.
     traffic: Option<RouteTraffic>,
@@ -52,6 +54,7 @@ pub struct Pipeline {
 
 impl Pipeline {
     pub(crate) fn new(app: Arc<App>, routes: Routes, check: Check, shortcut: Shortcut) -> Pipeline {
+        let claims = routes.claims();
         let router = TowerToHyperService::new(routes.served_by(&app));
         Pipeline {
             app,
@@ -59,6 +62,7 @@ impl Pipeline {
             shortcut,
             budget: Budget::new(),
             router,
+            claims,
             detour: None,
             traffic: None,
         }
@@ -132,18 +136,27 @@ impl Pipeline {
             head.extensions.insert(from);
         }
         let app = &*self.app;
-        if is_local_change(&head) && !app.has_joined() {
-            // The join brings the ACLs. Without it, services must still register while hosts start.
-            let _ = Box::pin(app.node.joined_within(JOIN_WAIT)).await;
+        let claim = counted.as_ref().and_then(|it| it.route).map(|route| self.claims[route]);
+        let is_own = matches!(claim, Some(Claim::Own));
+        // The join brings the ACLs, so the wait precedes the look at the caller.
+        if claims::is_joining(app) && claim.is_some_and(Claim::waits_for_join) {
+            Box::pin(claims::wait_briefly(app)).await;
         }
+        if claims::is_joining(app) {
+            head.extensions.insert(BeforeJoin);
+        }
+        let may_lack_policy = is_own && app.acl.is_some() && !*app.knows_policy.borrow();
         let acl = app.acl();
         let mut caller = guard::identify(app, acl, &head).await;
+        if may_lack_policy && acl.is_none() {
+            caller = guard::unchecked(&caller, &head);
+        }
         work::note_token(caller.token().filter(|_| caller.has_token()));
         let audited = Audited::begin(&app.audit, &head, &caller, from);
         let max_stale = staleness::limit_of(&head.uri).filter(|_| head.method.is_safe());
         let is_stranger = acl.is_some() && !caller.has_token();
         let may_miss_items = is_stranger && strangers::may_miss_items(&caller, &head.uri);
-        let changes_host = is_local_change(&head) || is_command_to_agent(&head);
+        let changes_host = is_own || is_command_to_agent(&head);
 
         let mut response = match (self.at_once(acl, &head, &caller, from), acl) {
             (Ok(Some(response)), _) => response,
@@ -190,7 +203,8 @@ impl Pipeline {
     ) -> Result<Option<Response>, ApiError> {
         guard::check(&self.app, acl, head, caller, from)?;
         (self.check)(head)?;
-        Ok((head.method == Method::GET)
+        // In any other state, only the router knows what the route may claim.
+        Ok((head.method == Method::GET && !is_early(head) && claims::is_connected(&self.app))
             .then(|| (self.shortcut)(&self.app, caller, &head.uri))
             .flatten())
     }
@@ -205,7 +219,7 @@ impl Pipeline {
     ) -> Response {
         let (app, is_read) = (&self.app, head.method.is_safe());
         // A write that has begun gets its answer, but one that waits for the join has not begun.
-        let is_interruptible = is_read || !app.has_joined();
+        let is_interruptible = is_read || is_early(&head) && !caller.is_unchecked();
         let answered = {
             let answer =
                 pin!(guard::pass(app, &head).cover(is_read, self.handle(&head, body, caller)));
@@ -274,16 +288,18 @@ impl Pipeline {
     }
 }
 
-/// Whether a request changes what this agent says of itself, which works before it has joined.
-fn is_local_change(head: &Parts) -> bool {
-    const ROUTES: [&str; 4] =
-        ["/v1/agent/service/", "/v1/agent/check/", "/v1/agent/maintenance", "/v1/tidings/tags"];
-    !head.method.is_safe() && ROUTES.iter().any(|route| head.uri.path().starts_with(route))
+fn is_early(head: &Parts) -> bool {
+    head.extensions.get::<BeforeJoin>().is_some()
 }
 
 fn is_command_to_agent(head: &Parts) -> bool {
-    const ROUTES: [&str; 4] =
-        ["/v1/agent/join/", "/v1/tidings/aggregate/", "/v1/tidings/leave", "/v1/tidings/reload"];
+    const ROUTES: [&str; 5] = [
+        "/v1/agent/join/",
+        "/v1/tidings/tags",
+        "/v1/tidings/aggregate/",
+        "/v1/tidings/leave",
+        "/v1/tidings/reload",
+    ];
     !head.method.is_safe() && ROUTES.iter().any(|route| head.uri.path().starts_with(route))
 }
 

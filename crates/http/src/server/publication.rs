@@ -11,8 +11,6 @@ use super::{ApiError, App};
 
 /// How long a request waits until a change is published. The agent keeps trying afterwards.
 pub(crate) const CHANGE_WAIT: Duration = Duration::from_secs(8);
-/// How long a request waits for the agent to join its cluster.
-pub(crate) const JOIN_WAIT: Duration = Duration::from_secs(3);
 /// A report that is not published by then may be waiting for the changes of other services.
 const REPORT_WAIT: Duration = Duration::from_millis(10);
 pub(crate) const STALLED: &str = "the write takes too long";

@@ -1,7 +1,9 @@
-//! Registers routes. Each names the right that it needs, and there is no other way to add one.
+//! Registers routes. Each names the right that it needs and what it claims about the cluster, and
+//! there is no other way to add one.
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use axum::body::HttpBody;
 use axum::extract::Request;
@@ -10,8 +12,10 @@ use axum::http::Method;
 use axum::response::Response;
 use axum::routing::{MethodFilter, on};
 use axum::{Extension, Router, middleware};
+use tidings::members::ConnectionState;
 use tidings_server::acl::Resource;
 
+use super::claims::{self, BeforeJoin, Claim, Review};
 use super::query::Query;
 use super::{ApiError, App, Caller, guard, gzip, work};
 
@@ -38,6 +42,8 @@ pub(crate) enum Need {
 pub(crate) struct Routes {
     router: Router<Arc<App>>,
     declared: Vec<(Method, String)>,
+    /// In the order of `declared`.
+    claims: Vec<Claim>,
 }
 
 type Handling = Pin<Box<dyn Future<Output = Response> + Send>>;
@@ -47,13 +53,20 @@ pub(crate) trait Answering<T>: Handler<T, Arc<App>, Future = Handling> {}
 
 impl<T, H: Handler<T, Arc<App>, Future = Handling>> Answering<T> for H {}
 
-/// A handler behind its need. Unlike a layer, this allocates nothing.
+/// A handler behind its need and its claim. Unlike a layer, this allocates nothing.
 #[derive(Clone)]
 struct Checked {
     need: Need,
+    claim: Claim,
     cost: Cost,
     /// With its own type, each handler would compile all of axum's routing again.
     handler: Arc<dyn Fn(Request, Arc<App>) -> Handling + Send + Sync>,
+}
+
+/// An answer that is compared with the connection state when it is ready.
+struct Reviewed {
+    answer: Handling,
+    review: Option<(Review, Arc<App>)>,
 }
 
 /// Decides whether a handler runs on the thread of the port.
@@ -71,11 +84,17 @@ const SMALL_BODY_BYTES: u64 = 16 * 1024;
 
 impl Routes {
     pub(crate) fn new() -> Routes {
-        Routes { router: Router::new(), declared: Vec::new() }
+        Routes { router: Router::new(), declared: Vec::new(), claims: Vec::new() }
     }
 
-    pub(crate) fn get<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::GET, path, Checked::new(need, Cost::Growing, by))
+    pub(crate) fn get<T: 'static>(
+        self,
+        path: &str,
+        need: Need,
+        claim: Claim,
+        by: impl Answering<T>,
+    ) -> Routes {
+        self.add(Method::GET, path, Checked::new(need, claim, Cost::Growing, by))
     }
 
     /// A read that takes microseconds, or gives its costly part to [`work::compute`].
@@ -83,52 +102,75 @@ impl Routes {
         self,
         path: &str,
         need: Need,
+        claim: Claim,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::GET, path, Checked::new(need, Cost::Small, by))
+        self.add(Method::GET, path, Checked::new(need, claim, Cost::Small, by))
     }
 
     pub(crate) fn urgent_put<T: 'static>(
         self,
         path: &str,
         need: Need,
+        claim: Claim,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::PUT, path, Checked::new(need, Cost::Urgent, by))
+        self.add(Method::PUT, path, Checked::new(need, claim, Cost::Urgent, by))
     }
 
     pub(crate) fn costly_put<T: 'static>(
         self,
         path: &str,
         need: Need,
+        claim: Claim,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::PUT, path, Checked::new(need, Cost::Growing, by))
+        self.add(Method::PUT, path, Checked::new(need, claim, Cost::Growing, by))
     }
 
-    pub(crate) fn put<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::PUT, path, Checked::new(need, Cost::Small, by))
+    pub(crate) fn put<T: 'static>(
+        self,
+        path: &str,
+        need: Need,
+        claim: Claim,
+        by: impl Answering<T>,
+    ) -> Routes {
+        self.add(Method::PUT, path, Checked::new(need, claim, Cost::Small, by))
     }
 
-    pub(crate) fn post<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::POST, path, Checked::new(need, Cost::Small, by))
+    pub(crate) fn post<T: 'static>(
+        self,
+        path: &str,
+        need: Need,
+        claim: Claim,
+        by: impl Answering<T>,
+    ) -> Routes {
+        self.add(Method::POST, path, Checked::new(need, claim, Cost::Small, by))
     }
 
-    pub(crate) fn patch<T: 'static>(self, path: &str, need: Need, by: impl Answering<T>) -> Routes {
-        self.add(Method::PATCH, path, Checked::new(need, Cost::Small, by))
+    pub(crate) fn patch<T: 'static>(
+        self,
+        path: &str,
+        need: Need,
+        claim: Claim,
+        by: impl Answering<T>,
+    ) -> Routes {
+        self.add(Method::PATCH, path, Checked::new(need, claim, Cost::Small, by))
     }
 
     pub(crate) fn delete<T: 'static>(
         self,
         path: &str,
         need: Need,
+        claim: Claim,
         by: impl Answering<T>,
     ) -> Routes {
-        self.add(Method::DELETE, path, Checked::new(need, Cost::Small, by))
+        self.add(Method::DELETE, path, Checked::new(need, claim, Cost::Small, by))
     }
 
     pub(crate) fn merge(mut self, other: Routes) -> Routes {
         self.declared.extend(other.declared);
+        self.claims.extend(other.claims);
         Routes { router: self.router.merge(other.router), ..self }
     }
 
@@ -148,9 +190,14 @@ impl Routes {
         Routes { router, ..self }
     }
 
-    /// Refuses all other paths.
-    pub(crate) fn or_else<T: 'static>(self, refuse: impl Answering<T>) -> Routes {
-        Routes { router: self.router.fallback(refuse), ..self }
+    /// Answers all other paths. The handler checks the rights.
+    pub(crate) fn or_else<T: 'static>(self, claim: Claim, by: impl Answering<T>) -> Routes {
+        let by = Checked::new(Need::Nothing, claim, Cost::Urgent, by);
+        Routes { router: self.router.fallback(by), ..self }
+    }
+
+    pub(super) fn claims(&self) -> Vec<Claim> {
+        self.claims.clone()
     }
 
     pub(crate) fn declared(&self) -> Vec<(Method, String)> {
@@ -164,26 +211,64 @@ impl Routes {
     fn add(mut self, method: Method, path: &str, by: Checked) -> Routes {
         let filter = MethodFilter::try_from(method.clone()).expect("a standard method");
         self.declared.push((method, path.to_owned()));
+        self.claims.push(by.claim);
         Routes { router: self.router.route(path, on(filter, by)), ..self }
     }
 }
 
 impl Checked {
-    fn new<T>(need: Need, cost: Cost, by: impl Answering<T>) -> Checked {
-        Checked { need, cost, handler: Arc::new(move |request, app| by.clone().call(request, app)) }
+    fn new<T>(need: Need, claim: Claim, cost: Cost, by: impl Answering<T>) -> Checked {
+        Checked {
+            need,
+            claim,
+            cost,
+            handler: Arc::new(move |request, app| by.clone().call(request, app)),
+        }
     }
 }
 
 impl Handler<(), Arc<App>> for Checked {
-    type Future = Handling;
+    type Future = Reviewed;
 
-    fn call(self, request: Request, app: Arc<App>) -> Handling {
-        let Checked { need, cost, handler } = self;
-        match need.check(&app, &request) {
-            Ok(()) if cost.is_small_for(&request) => handler(request, app),
-            Ok(()) => Box::pin(work::beside(handler(request, app))),
-            Err(refusal) => Box::pin(guard::refuse(refusal, request.into_body())),
+    fn call(self, request: Request, app: Arc<App>) -> Reviewed {
+        let Checked { need, claim, cost, handler } = self;
+        let (claim, state) = (claim.of(&app, request.uri()), app.node.connection());
+        let refused = |answer| Reviewed { answer, review: None };
+
+        // This comes before the need, because a token that is unknown so far may be valid.
+        if let Some(status) = claim.refusal_while_joining()
+            && (state == ConnectionState::Joining
+                || request.extensions().get::<BeforeJoin>().is_some())
+        {
+            let body = request.into_body();
+            return refused(Box::pin(
+                async move { claims::refuse_joining(&app, status, body).await },
+            ));
         }
+
+        let review = match need
+            .check(&app, &request)
+            .and_then(|()| claim.admit(state, request.uri()))
+        {
+            Ok(review) => (review != Review::Nothing).then(|| (review, Arc::clone(&app))),
+            Err(refusal) => return refused(Box::pin(guard::refuse(refusal, request.into_body()))),
+        };
+        match cost.is_small_for(&request) {
+            true => Reviewed { answer: handler(request, app), review },
+            false => Reviewed { answer: Box::pin(work::beside(handler(request, app))), review },
+        }
+    }
+}
+
+impl Future for Reviewed {
+    type Output = Response;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
+        let response = ready!(self.answer.as_mut().poll(cx));
+        Poll::Ready(match &self.review {
+            Some((review, app)) => review.apply(app.node.connection(), response),
+            None => response,
+        })
     }
 }
 

@@ -4,14 +4,37 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
+use tidings::members::ConnectionState;
 use tidings_settings::duration;
 
 use super::query::Query;
 use super::{ApiError, App, blocking};
 
-/// The age of this agent's own copy, if the agent is cut off.
+/// The most that Consul's client can convert into nanoseconds. More would become negative there.
+const UNKNOWN_AGE: Duration = Duration::from_millis(i64::MAX as u64 / 1_000_000);
+
+/// The age of this agent's own copy, unless the agent is connected.
 pub(crate) fn age(app: &App) -> Option<Duration> {
-    app.catalog.cuts().cut_off_since().map(|since| since.elapsed())
+    age_in(app.node.connection())
+}
+
+pub(super) fn age_in(state: ConnectionState) -> Option<Duration> {
+    match state {
+        ConnectionState::Connected => None,
+        ConnectionState::Isolated { age: Some(age) } => Some(age),
+        ConnectionState::Isolated { age: None } | ConnectionState::Joining => Some(UNKNOWN_AGE),
+    }
+}
+
+/// Marks an answer as at least this old.
+pub(crate) fn mark(headers: &mut HeaderMap, age: Duration) {
+    let age = age.max(stated_in(headers));
+    blocking::mark_as_last_known(headers, age);
+}
+
+pub(crate) fn stated_in(headers: &HeaderMap) -> Duration {
+    let header = headers.get("x-consul-lastcontact");
+    Duration::from_millis(header.and_then(|age| age.to_str().ok()?.parse().ok()).unwrap_or(0))
 }
 
 /// The headers of an answer from this agent's own copy.
@@ -45,17 +68,18 @@ pub(super) fn limit_of(uri: &Uri) -> Option<Duration> {
 
 /// A copy has an age only while its source is out of reach, so there is no better answer to fetch.
 pub(super) fn within(limit: Duration, response: Response) -> Response {
-    let header = response.headers().get("x-consul-lastcontact");
-    let age_ms = header.and_then(|age| age.to_str().ok()?.parse().ok());
-    let age = Duration::from_millis(age_ms.unwrap_or(0));
+    let age = stated_in(response.headers());
     if age <= limit {
         return response;
     }
 
+    let age = match age {
+        UNKNOWN_AGE => "of unknown age".to_owned(),
+        known => format!("{} old", duration::show(known)),
+    };
     let text = format!(
-        "the source of this data is out of reach, and its copy is {} old: expected at most the \
+        "the source of this data is out of reach, and its copy is {age}: expected at most the \
          max_stale of {}",
-        duration::show(age),
         duration::show(limit)
     );
     ApiError::internal(text).into_response()

@@ -13,7 +13,7 @@ use tidings_consensus::service::Consistency;
 use super::body::json_body;
 use super::budget::Footprint;
 use super::query::Query;
-use super::{ApiError, App, blocking};
+use super::{ApiError, App, Claim, blocking};
 
 /// The state of an agent that uses consensus. Any other one answers 501.
 pub(crate) struct UsingConsensus(pub(crate) Arc<App>);
@@ -28,6 +28,10 @@ impl FromRequestParts<Arc<App>> for UsingConsensus {
         }
     }
 }
+
+/// The claim of sessions and transactions. A joining agent may not have heard of the log yet.
+pub(crate) const IN_LOG: Claim =
+    Claim::Varies(|app, _| if app.uses_consensus() { Claim::Raft } else { Claim::Relayed });
 
 /// An agent without consensus answers 501 to every method.
 pub(crate) async fn wrong_method(_: UsingConsensus) -> StatusCode {

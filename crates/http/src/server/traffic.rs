@@ -23,6 +23,8 @@ pub(crate) struct RouteTraffic {
 /// Times a request until it is dropped. Otherwise the slowest reads, whose clients give up, would
 /// be missing.
 pub(super) struct CountedRequest<'a> {
+    /// Its place among the declared routes.
+    pub(super) route: Option<usize>,
     series: &'a RequestSeries,
     /// `None` for a blocking read.
     began: Option<Instant>,
@@ -53,11 +55,12 @@ impl RouteTraffic {
     }
 
     pub(super) fn begin(&self, head: &Parts) -> CountedRequest<'_> {
-        let series = self.series(self.route_of(head));
+        let route = self.route_of(head);
+        let series = self.series(route);
         series.count();
 
         let is_blocking = head.uri.query().is_some_and(asks_to_wait) && head.method.is_safe();
-        CountedRequest { series, began: (!is_blocking).then(Instant::now) }
+        CountedRequest { route, series, began: (!is_blocking).then(Instant::now) }
     }
 
     /// Counts a request that the parser has refused.

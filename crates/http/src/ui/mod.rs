@@ -7,17 +7,17 @@ use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 
-use super::server::{ApiError, Need, Routes};
+use super::server::{ApiError, Claim, Need, Routes};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .get("/", Need::Nothing, || async {
+        .get("/", Need::Nothing, Claim::Local, || async {
             respond("index.html", include_str!("site/index.html"))
         })
         // Users of Consul look for the page here.
-        .get("/ui", Need::Nothing, || async { Redirect::temporary("./") })
-        .get("/ui/", Need::Nothing, || async { Redirect::temporary("../") })
-        .get("/ui/{*name}", Need::Nothing, file)
+        .get("/ui", Need::Nothing, Claim::Local, || async { Redirect::temporary("./") })
+        .get("/ui/", Need::Nothing, Claim::Local, || async { Redirect::temporary("../") })
+        .get("/ui/{*name}", Need::Nothing, Claim::Local, file)
 }
 
 async fn file(Path(name): Path<String>) -> Result<Response, ApiError> {

@@ -219,8 +219,10 @@ impl Acl {
         }
     }
 
-    /// Takes the changes under the lock, so that two callers cannot apply them out of order.
-    fn refresh(&self) {
+    /// Applies the records that have arrived.
+    ///
+    /// It takes them under the lock, so that two callers cannot apply them out of order.
+    pub fn refresh(&self) {
         let mut state = self.state_mut();
         // This is read first, because the changes then include all that the first sync has brought.
         let is_first_copy = !state.has_copy && self.replica.has_copy();

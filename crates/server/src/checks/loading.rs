@@ -11,6 +11,7 @@ use tidings::services::{Health, PackedService};
 use tokio::time::Instant;
 
 use super::aging::HealthAge;
+use super::held::Held;
 use super::moves::Inherited;
 use super::results::REPORTS_SAVED_EVERY;
 use super::state::{NODE, State, service_id};
@@ -21,17 +22,17 @@ const SERVICES_AT_ONCE: usize = 128;
 
 /// The checks that this agent published before it restarted, by owner.
 #[derive(Default)]
-struct Offered(BTreeMap<String, Vec<(String, Health)>>);
+pub(super) struct Offered(BTreeMap<String, Vec<(String, Health)>>);
 
 impl Offered {
-    fn by(node: &Node) -> Offered {
+    pub(super) fn by(node: &Node) -> Offered {
         let mut services = node.services().packed();
         let of_node = services.remove(NODE).map_or(Vec::new(), |node| results(&node));
         let services = services.into_iter().map(|(id, service)| (id, results(&service)));
         Offered(services.chain([(NODE.to_owned(), of_node)]).collect())
     }
 
-    fn health(&self, owner: &str, check: &str) -> Option<Health> {
+    pub(super) fn health(&self, owner: &str, check: &str) -> Option<Health> {
         Some(self.0.get(owner)?.iter().find(|(id, _)| id == check)?.1)
     }
 }
@@ -60,6 +61,10 @@ impl Registrar {
         };
         let mut of_files = Vec::new();
         for (owner, record) in &saved.records {
+            if !record.held.is_empty() {
+                state.held.insert(owner.clone(), Held::saved(record.held.clone()));
+                state.note_change(owner.clone());
+            }
             record
                 .service
                 .iter()
@@ -163,6 +168,7 @@ impl Registrar {
     fn begin_files(state: &mut State, files: &Defined) {
         state.file_warnings = files.warnings.iter().map(ToString::to_string).collect();
         state.file_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        state.held.iter_mut().for_each(|(owner, held)| held.follow(owner, files));
         state.readable.clone_from(&files.readable);
         let gone = state.services().iter();
         let gone = gone.filter(|(id, known)| known.from_file && !files.services.contains_key(*id));

@@ -13,6 +13,7 @@ mod unsupported;
 // What is registered.
 mod aging;
 mod certified;
+mod held;
 mod loading;
 mod mirror;
 mod moves;
@@ -40,6 +41,7 @@ pub use certified::check_services;
 pub(crate) use definition::Probe;
 pub use definition::{CheckDefinition, Definition, Source};
 pub use files::{Defined, examine as examine_files, list as service_files, read as read_files};
+pub use held::{Right, TooManyCallers, Unchecked};
 pub use mirror::check_files as check_mirror_files;
 pub use mirror::trial as mirror_trial; // for its fuzz target
 pub use ports::{named_ports, service_port};

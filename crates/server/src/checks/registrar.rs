@@ -223,6 +223,9 @@ impl Registrar {
     /// Hands a service, or the checks of the node, to the library, which repeats the announcement
     /// until it succeeds.
     pub(super) fn publish(&self, state: &State, owner: &str) {
+        if state.held.contains_key(owner) {
+            return;
+        }
         let (services, checks) = (self.node.services(), state.results(owner));
         match state.service(owner) {
             Some(known) if services.may_offer(&known).is_err() => {

@@ -13,6 +13,7 @@ use tokio::task::AbortHandle;
 use super::definition::{CheckDefinition, Probe};
 use super::expiry::Deadlines;
 use super::files::Readable;
+use super::held::Held;
 use super::mirror::Mirror;
 use super::recent::{Recent, Removals};
 use super::room::{of_check, of_service};
@@ -39,6 +40,8 @@ pub(super) struct State {
     changed: BTreeSet<String>,
     /// The warnings about each registration over HTTP that has any.
     pub(super) warnings: BTreeMap<Subject, Vec<String>>,
+    /// The owners that are not published until their changes have been checked.
+    pub(super) held: BTreeMap<String, Held>,
     pub(super) file_warnings: Vec<String>,
     pub(super) readable: Readable,
     /// The instances of Consul. Each counts only while `services` lacks its id.
@@ -298,6 +301,7 @@ impl State {
             checks: checks.map(|running| running.definition.clone()).collect(),
             maintenance: self.maintenance.get(owner).cloned(),
             is_mirrored: self.is_mirrored(owner),
+            held: self.held.get(owner).map(|held| held.changes.clone()).unwrap_or_default(),
         }
     }
 

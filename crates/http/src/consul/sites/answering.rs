@@ -23,7 +23,7 @@ use super::message::{Answered, Forwarded};
 use super::target::Target;
 use crate::server::crossings::Outcome;
 use crate::server::pipeline::Pipeline;
-use crate::server::{ApiError, App, Caller};
+use crate::server::{ApiError, App, Caller, staleness};
 
 pub(super) struct Host {
     pub(super) app: Arc<App>,
@@ -95,6 +95,7 @@ impl Host {
         if path.starts_with("/v1/health/")
             && let Some(age) = self.app.node.sites().in_doubt_for()
         {
+            let age = age.max(staleness::stated_in(response.headers()));
             let milliseconds = (age.as_millis() as u64).max(1);
             response.headers_mut().insert("x-consul-lastcontact", milliseconds.into());
         }

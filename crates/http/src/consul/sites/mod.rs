@@ -27,11 +27,11 @@ pub(super) use self::forwarding::{change_catalog, failure};
 pub use self::message::trial;
 use self::target::Target;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, Routes, guard};
+use crate::server::{ApiError, App, Caller, Claim, Routes, guard};
 
 /// Answers the requests for which [`leads_abroad`].
 pub(crate) fn routes() -> Routes {
-    Routes::new().or_else(answer)
+    Routes::new().or_else(Claim::Relayed, answer)
 }
 
 /// Most requests name no site, and pass this without an allocation.
@@ -61,7 +61,7 @@ pub(super) async fn other_names(app: &App) -> Vec<String> {
     names
 }
 
-fn other_site(app: &App, query: &Query) -> Option<String> {
+pub(super) fn other_site(app: &App, query: &Query) -> Option<String> {
     query.text("dc").filter(|site| !site.is_empty() && !site.eq_ignore_ascii_case(app.datacenter()))
 }
 

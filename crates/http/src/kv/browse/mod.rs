@@ -17,15 +17,14 @@ use tidings_proto::limits::KEY_BYTES_MAX;
 use tidings_server::api::browse::{Browsed, Item};
 
 use self::walk::{Asked, Row, Searches, Stretch, walk};
-use super::gossip::check_synced;
 use crate::server::keys::Scope;
 use crate::server::page::Page;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, Need, Routes, json};
+use crate::server::{ApiError, App, Caller, Claim, Need, Routes, json};
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
-        .get("/v1/tidings/browse/{keyspace}", Need::AnyRight, browse)
+        .get("/v1/tidings/browse/{keyspace}", Need::AnyRight, Claim::Replica, browse)
         .sharing(Arc::new(Searches::new()))
 }
 
@@ -56,7 +55,6 @@ async fn browse(
     }
     if !is_under(&strong, &asked.prefix) {
         app.keys.include(&asked.keyspace).await?;
-        warnings.extend(check_synced(&app, scope).await.err().map(|error| error.text));
         let mut source = gossip::Gossiped { keys: &app.keys, page: &page, hidden: &strong, narrow };
         let Ok(stretch) = walk(&mut source, &asked, &searches).await;
         stretches.push(stretch);

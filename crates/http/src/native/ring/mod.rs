@@ -19,7 +19,7 @@ use tidings_store::slot::{Partition, slot_of};
 use self::nodes::{Nodes, STORELESS_REMEDY};
 use super::consensus::switch;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Need, Routes, json};
+use crate::server::{ApiError, App, Claim, Need, Routes, json};
 
 pub(super) use self::status::{summary, survey};
 
@@ -27,12 +27,12 @@ const OWNERS: &str = "/v1/tidings/ring/owners/";
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .get("/v1/tidings/ring", Need::Read(Operator), status::status)
+        .get("/v1/tidings/ring", Need::Read(Operator), Claim::Replica, status::status)
         .sharing(status::Recent::default())
-        .get("/v1/tidings/ring/plan", Need::Read(Operator), plan)
-        .put("/v1/tidings/ring/commit", Need::Write(Operator), commit)
-        .get(OWNERS, Need::Read(Operator), owners)
-        .get("/v1/tidings/ring/owners/{*key}", Need::Read(Operator), owners)
+        .get("/v1/tidings/ring/plan", Need::Read(Operator), Claim::Replica, plan)
+        .put("/v1/tidings/ring/commit", Need::Write(Operator), Claim::Spreads, commit)
+        .get(OWNERS, Need::Read(Operator), Claim::Replica, owners)
+        .get("/v1/tidings/ring/owners/{*key}", Need::Read(Operator), Claim::Replica, owners)
 }
 
 async fn plan(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {

@@ -33,7 +33,7 @@ use tidings_store::slot::Position;
 use self::conditions::Condition;
 use super::consensus::switch;
 use crate::server::query::{Query, path_bytes};
-use crate::server::{ApiError, App, Caller, Need, Routes, body_within, json, work};
+use crate::server::{ApiError, App, Caller, Claim, Need, Routes, body_within, json, work};
 
 pub(super) use self::metrics::metrics;
 
@@ -42,15 +42,15 @@ const PATH: &str = "/v1/tidings/store/";
 pub(super) fn routes() -> Routes {
     let keys = [PATH, "/v1/tidings/store/{*key}"].iter().fold(Routes::new(), |routes, path| {
         routes
-            .quick_get(path, Need::ByName, read)
-            .put(path, Need::ByName, write)
-            .patch(path, Need::ByName, update)
-            .delete(path, Need::ByName, delete)
+            .quick_get(path, Need::ByName, Claim::Relayed, read)
+            .put(path, Need::ByName, Claim::Relayed, write)
+            .patch(path, Need::ByName, Claim::Relayed, update)
+            .delete(path, Need::ByName, Claim::Relayed, delete)
     });
-    keys.get("/v1/tidings/store-backup", Need::Backup, backup::save)
-        .put("/v1/tidings/store-backup", Need::Restore, backup::restore)
-        .get("/v1/tidings/store-conflicts", Need::Backup, conflicts::list)
-        .put("/v1/tidings/store-conflicts", Need::Restore, conflicts::end)
+    keys.get("/v1/tidings/store-backup", Need::Backup, Claim::Relayed, backup::save)
+        .put("/v1/tidings/store-backup", Need::Restore, Claim::Relayed, backup::restore)
+        .get("/v1/tidings/store-conflicts", Need::Backup, Claim::Relayed, conflicts::list)
+        .put("/v1/tidings/store-conflicts", Need::Restore, Claim::Relayed, conflicts::end)
 }
 
 /// Starts nothing while there is no ring.

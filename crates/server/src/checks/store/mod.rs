@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::CheckDefinition;
+use super::held::HeldChange;
 use disk::Disk;
 pub use disk::{Saved, trials};
 pub use shape::StoredService;
@@ -31,6 +32,8 @@ pub(super) struct Record {
     pub(super) maintenance: Option<String>,
     /// The service comes from Consul. Its published entry has all else that a restart needs.
     pub(super) is_mirrored: bool,
+    /// The changes whose callers have yet to be checked.
+    pub(super) held: Vec<HeldChange>,
 }
 
 /// By the id of the service. That of the node is empty.

@@ -13,6 +13,7 @@ use tidings_settings::duration;
 
 use super::{Record, Records, Saved};
 use crate::api::catalog as api;
+use crate::checks::held::{HeldChange, Unchecked};
 use crate::checks::state::NODE;
 use crate::checks::{CheckDefinition, Definition, Probe, Source};
 use crate::document::Fields;
@@ -34,6 +35,16 @@ pub(super) struct Document<'a> {
     /// The services that come from Consul.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mirrored: Vec<&'a str>,
+    /// The changes whose callers have yet to be checked, by service.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    held: BTreeMap<&'a str, Vec<StoredChange<&'a Unchecked, Document<'a>>>>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredChange<Caller, Before> {
+    by: Caller,
+    /// A document with one record.
+    before: Before,
 }
 
 /// A service that is unpacked only while it is written, so that a large file takes little memory.
@@ -78,6 +89,11 @@ impl<'a> Document<'a> {
                 }));
             }
         }
+        for HeldChange { by, before: record } in &record.held {
+            let mut before = Document::default();
+            before.add(owner, record);
+            self.held.entry(owner).or_default().push(StoredChange { by, before });
+        }
         self.mirrored.extend(record.is_mirrored.then_some(owner));
         match (owner, record.maintenance.as_deref()) {
             (NODE, reason) => self.maintenance = reason,
@@ -97,6 +113,7 @@ struct ReadDocument {
     /// Releases up to 0.8 have stored what uses TLS in lists of its own.
     tls_services: Vec<ReadService>,
     tls_checks: Vec<ReadCheck>,
+    held: BTreeMap<String, Vec<StoredChange<Unchecked, Value>>>,
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
@@ -166,6 +183,14 @@ pub(super) fn apply(text: &[u8], saved: &mut Saved) -> Result<(), String> {
     }
     for id in fields.texts("mirrored")? {
         records.entry(id).or_default().is_mirrored = true;
+    }
+    for (owner, changes) in read.held {
+        for StoredChange { by, before } in changes {
+            let mut earlier = Saved::default();
+            apply(before.to_string().as_bytes(), &mut earlier)?;
+            let before = earlier.records.remove(&owner).unwrap_or_default();
+            records.entry(owner.clone()).or_default().held.push(HeldChange { by, before });
+        }
     }
     saved.at = fields.text("saved_at")?.and_then(|text| text.parse().ok());
     log_warnings(&fields);

@@ -257,11 +257,7 @@ impl ExternalServices {
     /// exists for the agent, so any release may change it.
     #[doc(hidden)]
     pub async fn may_be_cut_off(&self) -> Result<bool, Error> {
-        self.read(|view, _| {
-            let connectivity = view.connectivity();
-            connectivity.is_cut_off() || connectivity.silent.len() >= view.alive()
-        })
-        .await
+        self.read(|view, _| view.connection() != tidings_proto::ConnectionState::Connected).await
     }
 
     /// Stores or deletes a prepared query. This exists for the agent, so any release may change it.
