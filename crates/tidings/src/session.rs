@@ -1,6 +1,15 @@
 //! Client sessions: each read or write waits until the node has everything that the session has
 //! seen, and is then added to the session.
 
+// A consistent read waits in the same way, for the last writes of all members.
+mod answering;
+mod asking;
+mod message;
+mod round;
+mod survey;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+pub(crate) mod trials;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +19,10 @@ use tidings_proto::io::{Command, CommandError};
 use tidings_proto::node::EntryView;
 use tidings_proto::state::crdt::Merged;
 
+use self::asking::Rounds;
+#[doc(hidden)]
+pub use self::round::{Coverage, RoundError};
+use crate::driver::Launch;
 use crate::errors::Error;
 use crate::kv::{Keyspace, Token};
 
@@ -45,6 +58,24 @@ impl Keyspace {
     pub fn with<'s>(&self, session: &'s mut Session) -> InSession<'s> {
         InSession { keyspace: self.clone(), session, wait: SESSION_WAIT }
     }
+
+    /// Waits until this node has the writes that the live members had acknowledged before the call.
+    /// This exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub async fn catch_up_with_members(&self) -> Result<Coverage, RoundError> {
+        // Signed changes are in no version vector, so a round would prove nothing about them.
+        let name = self.name().to_owned();
+        if self.node.query(move |view, _| view.is_signed(&name)).await? {
+            return Ok(Coverage::Partial);
+        }
+        self.node.shared().state::<Rounds>().next(&self.node).await
+    }
+}
+
+pub(crate) fn attach(launch: &mut Launch) {
+    let handler = answering::handler(launch.shared().downgrade());
+    launch.shared().streams.accept_at_once(message::PROTOCOL, handler);
+    launch.keep(Rounds::default());
 }
 
 impl InSession<'_> {

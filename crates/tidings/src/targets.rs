@@ -4,6 +4,7 @@ use crate::queries::trials as queries;
 use crate::questions::trials as questions;
 #[cfg(feature = "store")]
 use crate::relay::trials as relay;
+use crate::session::trials as session;
 use crate::signatures::trials as authority;
 #[cfg(feature = "sites")]
 use crate::sites::trials as sites;
@@ -20,7 +21,7 @@ pub struct Target {
 }
 
 pub const TARGETS: [Target;
-    8 + cfg!(feature = "sites") as usize + cfg!(feature = "store") as usize] = [
+    9 + cfg!(feature = "sites") as usize + cfg!(feature = "store") as usize] = [
     Target { name: "keyring", run: secure::keyring, samples: secure::keyrings },
     Target {
         name: "encrypted_packet",
@@ -32,6 +33,7 @@ pub const TARGETS: [Target;
     Target { name: "lasting_stream", run: lasting::stream, samples: lasting::samples },
     Target { name: "query_message", run: queries::message, samples: queries::samples },
     Target { name: "question_note", run: questions::note, samples: questions::samples },
+    Target { name: "last_writes", run: session::answer, samples: session::samples },
     #[cfg(feature = "store")]
     Target { name: "relay_message", run: relay::message, samples: relay::samples },
     #[cfg(feature = "sites")]

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::Uri;
 use axum::response::Response;
+use tidings_consensus::service::Place;
 use tidings_proto::limits::VALUE_BYTES_MAX;
 
 use super::CONSUL_KEYSPACE;
@@ -15,6 +16,7 @@ use super::{spanning, strong};
 use crate::server::blocking::Wait;
 use crate::server::keys::Scope;
 use crate::server::query::{Query, cleaned, moved, path_bytes};
+use crate::server::session::CaughtUp;
 use crate::server::{ApiError, App, Caller, body_within, guard, json, staleness};
 
 const PATH: &str = "/v1/kv/";
@@ -35,13 +37,19 @@ pub(crate) async fn read(
         return Ok(redirect);
     }
     let wait = check_read(&app, &caller, scope, &query)?;
-    if caller.is_blind_to(scope) {
-        return gossip::read_nothing(&app, &caller, scope, wait, &query, None).await;
-    }
-    if wait.may_block() || strong::reaches(&app, scope) {
-        return Box::pin(spanning::read_anywhere(&app, &caller, scope, wait, &query)).await;
-    }
-    gossip::read(&app, &caller, scope, wait, &query, false).await
+    let caught_up = match app.node.consensus().place(scope.key, scope.is_prefix) {
+        Place::Strong => CaughtUp::default(),
+        _ => CaughtUp::with_members(&app, CONSUL_KEYSPACE, wait, &query).await?,
+    };
+
+    let response = if caller.is_blind_to(scope) {
+        gossip::read_nothing(&app, &caller, scope, wait, &query, None).await
+    } else if wait.may_block() || strong::reaches(&app, scope) {
+        Box::pin(spanning::read_anywhere(&app, &caller, scope, wait, &query)).await
+    } else {
+        gossip::read(&app, &caller, scope, wait, &query, false).await
+    };
+    Ok(caught_up.mark(response?))
 }
 
 /// Answers the most frequent request at once: that for one small key on gossip, without an index.
@@ -55,7 +63,7 @@ pub(crate) fn quick_read(app: &App, caller: &Caller, uri: &Uri) -> Option<Respon
     if scope.is_prefix || !caller.sees_whole(scope) || Wait::parse(&query).ok()?.may_block() {
         return None;
     }
-    if strong::reaches(app, scope) {
+    if query.has("consistent") || strong::reaches(app, scope) {
         return None;
     }
     let mut keys = app.keys.now();
@@ -65,7 +73,6 @@ pub(crate) fn quick_read(app: &App, caller: &Caller, uri: &Uri) -> Option<Respon
     if !is_small || keys.counts_reads(CONSUL_KEYSPACE) {
         return None;
     }
-    staleness::check_consistent(app, &query).ok()?;
     let headers = staleness::headers(app, keys.hash(scope, caller).unwrap_or(listing.index));
     render(caller, listing, headers, scope, &query, None).ok()
 }
@@ -130,6 +137,5 @@ async fn redirect(
     if strong::reaches(app, scope) || strong::is_strong(app, &path_bytes(&clean, "")) {
         return Ok((!Box::pin(spanning::has_any(app, scope, query)).await?).then(onward));
     }
-    let may_be_stored = !app.has_joined() || app.keys.now().has_any(scope);
-    Ok((!may_be_stored).then(onward))
+    Ok((!app.keys.now().has_any(scope)).then(onward))
 }

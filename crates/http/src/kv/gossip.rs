@@ -68,8 +68,6 @@ pub(super) async fn read(
             let _ = tokio::time::timeout(patience, change).await; // both get the keys of now
         }
     }
-    check_synced(app, scope).await?;
-    staleness::check_consistent(app, query)?;
     let (listing, hash, counted) = {
         let mut keys = app.keys.now();
         let counted = !scope.is_prefix && keys.counts_reads(scope.keyspace);
@@ -102,21 +100,8 @@ pub(super) async fn read_nothing(
 ) -> Result<Response, ApiError> {
     let (_never, index) = watch::channel(1);
     let index = wait.follow(index, |index| *index).await?;
-    staleness::check_consistent(app, query)?;
     let nothing = Arc::new(Listing { index, entries: Vec::new() });
     render(caller, nothing, staleness::headers(app, index), scope, query, writers)
-}
-
-/// Until this node is synced, it cannot know that a key does not exist.
-pub(super) async fn check_synced(app: &App, scope: Scope<'_>) -> Result<(), ApiError> {
-    if app.has_joined() {
-        return Ok(());
-    }
-    let unsynced = app.node.query(|view, _| view.why_not_synced()).await?;
-    match unsynced.filter(|_| !app.keys.now().has_any(scope)) {
-        Some(error) => Err(Error::Refused(error).into()),
-        None => Ok(()),
-    }
 }
 
 pub(super) async fn write(

@@ -30,13 +30,16 @@ pub(crate) async fn read(
     let (keyspace, key) = named_key(&uri, &query)?;
     let scope = scope(&keyspace, &key, &query);
     caller.read_keys(scope)?;
-    let session = session.enter(&app, &keyspace, &query, false).await?;
     let wait = check_read(&app, &caller, scope, &query)?;
+    // This comes first, because one of the awaited writes may create the keyspace.
+    let caught_up = session::CaughtUp::with_members(&app, &keyspace, wait, &query).await?;
+    let session = session.enter(&app, &keyspace, &query, false).await?;
     if caller.is_blind_to(scope) {
         let writers = Some(app.writers(&caller));
-        return gossip::read_nothing(&app, &caller, scope, wait, &query, writers).await;
+        let nothing = gossip::read_nothing(&app, &caller, scope, wait, &query, writers).await?;
+        return Ok(caught_up.mark(nothing));
     }
-    let response = gossip::read(&app, &caller, scope, wait, &query, true).await?;
+    let response = caught_up.mark(gossip::read(&app, &caller, scope, wait, &query, true).await?);
     session.read(&app, (keyspace, key, query.has("recurse") || query.has("keys")), response).await
 }
 

@@ -1,5 +1,6 @@
 //! Client sessions. The header `X-Tidings-Session` of a request says what the client has seen; the
-//! agent catches up first, and returns the session with the new reads and writes.
+//! agent catches up first, and returns the session with the new reads and writes. A read with
+//! `?consistent` catches up in the same way, with the last writes of all members.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -11,13 +12,14 @@ use axum::response::{IntoResponse, Response};
 use tidings::Error;
 use tidings::errors::CommandError;
 use tidings::kv::{EntryView, Policy, PolicyError, Token};
-use tidings::session::{SESSION_WAIT, Session};
+use tidings::session::{Coverage, RoundError, SESSION_WAIT, Session};
 use tidings_proto::View;
 use tidings_proto::base::session::SESSION_WRITERS_MAX;
 use tidings_server::api::kv::Stale;
 use tidings_server::os;
 use tidings_settings::duration;
 
+use super::blocking::Wait;
 use super::query::Query;
 use super::{ApiError, App};
 
@@ -130,6 +132,48 @@ impl InSession {
                 response.headers_mut().insert(HEADER, text);
             }
         }
+        response
+    }
+}
+
+/// What a read of gossip keys may claim. `None`: it has asked no member.
+#[derive(Default)]
+pub(crate) struct CaughtUp(Option<Coverage>);
+
+impl CaughtUp {
+    /// For `?consistent`, waits for the writes that other members have acknowledged. A blocking
+    /// query needs no round, because a write that is still under way wakes it or the next one.
+    pub(crate) async fn with_members(
+        app: &App,
+        keyspace: &str,
+        wait: Wait,
+        query: &Query,
+    ) -> Result<CaughtUp, ApiError> {
+        if !query.has("consistent") || wait.may_block() {
+            return Ok(CaughtUp(None));
+        }
+
+        // The box keeps the futures of all other reads small.
+        match Box::pin(app.node.keyspace(keyspace).catch_up_with_members()).await {
+            Ok(coverage) => Ok(CaughtUp(Some(coverage))),
+            Err(RoundError::Refused(refusal)) => Err(Error::Refused(refusal).into()),
+            Err(RoundError::Stopped(stopped)) => Err(stopped.into()),
+            Err(error @ RoundError::TooManyMembers { .. }) => {
+                Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, error.to_string()))
+            }
+            // Consul answers the same without a leader, and its clients then try again.
+            Err(error) => Err(ApiError::internal(error)),
+        }
+    }
+
+    pub(crate) fn mark(self, mut response: Response) -> Response {
+        let consistency = match self.0 {
+            None => return response,
+            Some(Coverage::Complete) => "consistent",
+            Some(Coverage::Partial) => "stale",
+        };
+        let value = HeaderValue::from_static(consistency);
+        response.headers_mut().insert("x-consul-effective-consistency", value);
         response
     }
 }

@@ -148,7 +148,7 @@ fn every_read_has_an_index_and_says_that_it_is_stale() {
     assert_eq!(missing.status, 404);
     assert!(missing.index() > 0 && missing.body.is_empty());
     agent.put("/v1/kv/k", b"v");
-    let found = agent.get("/v1/kv/k?consistent"); // as Traefik asks; the header says what it gets
+    let found = agent.get("/v1/kv/k");
     assert_eq!(found.header("x-consul-knownleader"), Some("true"));
     assert_eq!(found.header("x-consul-effective-consistency"), Some("stale"));
     assert_eq!(found.header("vary"), None, "it is never compressed");

@@ -14,7 +14,7 @@ use crate::services::{Publisher, witnesses};
 use crate::sites;
 #[cfg(feature = "store")]
 use crate::store;
-use crate::{acl, queries, questions};
+use crate::{acl, queries, questions, session};
 
 impl Builder {
     /// Runs before the core gets its first input. `seed` is that of the core.
@@ -24,6 +24,7 @@ impl Builder {
         let publisher = Publisher::attach(launch);
         acl::attach(launch);
         questions::attach(launch);
+        session::attach(launch);
         launch.keep(EmitPlaces::default());
         launch.keep(queries::State::default());
         #[cfg(feature = "consensus")]

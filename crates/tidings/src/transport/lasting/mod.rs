@@ -266,7 +266,7 @@ impl Streams {
         let mut state = locked(&self.state);
         if state.phase.allows(protocol.number) {
             let tasks = match protocol.number {
-                TUNNEL | QUESTIONS => &mut state.serving_to_the_end,
+                TUNNEL | QUESTIONS | LAST_WRITES => &mut state.serving_to_the_end,
                 _ => &mut state.serving,
             };
             while tasks.try_join_next().is_some() {}
@@ -325,7 +325,7 @@ impl Streams {
         serving
     }
 
-    /// As [`Streams::close`], but keeps the streams that carry datagrams and questions.
+    /// As [`Streams::close`], but keeps the streams for datagrams, questions and last writes.
     pub(crate) fn close_subsystems(&self) -> JoinSet<()> {
         self.enter(Phase::Leaving);
         std::mem::take(&mut locked(&self.state).serving)
@@ -392,7 +392,7 @@ impl Phase {
     fn allows(self, protocol: u8) -> bool {
         match self {
             Phase::Starting | Phase::Running => true,
-            Phase::Leaving => matches!(protocol, TUNNEL | QUESTIONS),
+            Phase::Leaving => matches!(protocol, TUNNEL | QUESTIONS | LAST_WRITES),
             Phase::Closed => false,
         }
     }
@@ -462,6 +462,8 @@ fn io_error(unanswered: Unanswered) -> io::Error {
 
 /// The number of the protocol for the questions of programs.
 pub(crate) const QUESTIONS: u8 = 7;
+/// The number of the protocol with which consistent reads ask for the last writes of a member.
+pub(crate) const LAST_WRITES: u8 = 8;
 const TUNNEL: u8 = tunnel::PROTOCOL.number;
 /// Time from the first packet of a stream to its verdict.
 const OPENING_LIMIT: Duration = Duration::from_secs(10);
