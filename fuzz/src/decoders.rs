@@ -25,6 +25,7 @@ use tidings_proto::dissemination::trail::Provenance;
 use tidings_proto::dissemination::tree::{Handover, TreeAck};
 use tidings_proto::membership::call::{self, Call};
 use tidings_proto::membership::facts::Facts;
+use tidings_proto::membership::introduction::Introduction;
 use tidings_proto::membership::record::{Accusers, Record, put_record};
 use tidings_proto::membership::roll::Register;
 use tidings_proto::state::conflict::{decode_conflict, put_conflict};
@@ -237,6 +238,9 @@ pub fn member_digest(data: &[u8]) {
     if let Ok(end) = MembersEnd::decode(data) {
         assert!(!end.differs(end.differing.len() * 8));
         assert_eq!(MembersEnd::decode(&body(|out| end.put(out))), Ok(end));
+    }
+    if let Ok(shown) = Introduction::decode(data) {
+        assert_eq!(Introduction::decode(&body(|out| shown.put(out))), Ok(shown));
     }
 }
 

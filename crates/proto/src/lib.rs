@@ -36,5 +36,6 @@ pub use base::id::NodeId;
 pub use base::time::{Now, Time};
 pub use base::token::Token;
 pub use config::Config;
+pub use detection::connection::ConnectionState;
 pub use node::{Identity, Node, Snapshot, View};
 pub use tuner::Tuner;

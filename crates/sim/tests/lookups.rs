@@ -120,9 +120,9 @@ fn an_isolated_node_has_no_limit_even_if_it_leads() {
 }
 
 #[test]
-fn most_seeds_end_the_grace_period_if_another_host_is_among_them() {
-    let convincing: [&[usize]; 4] = [&[1], &[0, 1], &[0, 1, 7], &[1, 2, 7]];
-    let too_few: [&[usize]; 5] = [&[], &[0], &[0, 7], &[1, 7], &[0, 1, 6, 7]];
+fn most_seeds_end_the_grace_period_if_another_host_answers() {
+    let convincing: [&[usize]; 5] = [&[0], &[1], &[0, 1], &[0, 1, 7], &[1, 2, 7]];
+    let too_few: [&[usize]; 4] = [&[], &[0, 7], &[1, 7], &[0, 1, 6, 7]];
     for seeds in convincing.into_iter().chain(too_few) {
         let mut observer = Observer::after_loss(3, 8);
         observer.set_seeds(seeds);

@@ -19,6 +19,7 @@ mod weak;
 // The parts of the loop.
 pub(crate) mod addresses;
 mod alarms;
+mod connection;
 mod connections;
 mod datagrams;
 pub(crate) mod keys;
@@ -44,6 +45,7 @@ use tokio::time::Instant;
 
 use self::addresses::OwnAddress;
 pub(crate) use self::attachment::Attachment;
+use self::connection::ConnectionWatch;
 use self::datagrams::WaitingDatagrams;
 pub(crate) use self::handle::{Ended, Handle, Shared};
 use self::keys::KeyWatch;
@@ -89,7 +91,10 @@ struct Driver {
     storage: Storage,
     callers: Callers,
     seeds: Seeds,
+    /// The data directory, if its data has to stay in its cluster.
+    protected: Option<String>,
     address: OwnAddress,
+    connection: ConnectionWatch,
     readers: Readers,
     attachments: Vec<Box<dyn Attachment>>,
 
@@ -210,6 +215,7 @@ impl Driver {
 
     fn dispatch_outbox(&mut self, now: Now) {
         let mut outbox = std::mem::take(&mut self.outbox);
+        self.review_connection();
         self.readers.mirror.update(
             &self.core.view(),
             &outbox.items,

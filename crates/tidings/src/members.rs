@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-pub use tidings_proto::NodeId;
 pub use tidings_proto::base::id::InvalidNodeId;
 pub use tidings_proto::detection::coordinates::RoundTrip;
 pub use tidings_proto::io::{
     FreeMember, Member, MemberChange, Ownership, Partition, Status, TakeOver,
 };
 use tidings_proto::membership::facts::PROTOCOL;
+pub use tidings_proto::{ConnectionState, NodeId};
 
 /// The members that a node knew at one moment, itself included, sorted by name. Members that have
 /// failed or left stay in the list for [`Config::member_retention`](crate::Config).

@@ -21,7 +21,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::driver::{DriverRequest, Handle, Shared};
 use crate::errors::{Error, JoinError, Stopped};
-use crate::members::{Members, is_reserved_tag};
+use crate::members::{ConnectionState, Members, is_reserved_tag};
 use crate::watch::{EventWatch, Indexes, Selection, Watch};
 
 /// A running node of a cluster: a handle that is cheap to clone. The node ends at [`Node::stop`] or
@@ -112,6 +112,12 @@ impl Node {
     /// you can call it for every request. After the node has stopped, it returns the last list.
     pub fn members(&self) -> Members {
         self.handle.members()
+    }
+
+    /// Whether this node may speak for its cluster. While it is isolated, its data may be old, and
+    /// waits for other members fail. This does not wait either.
+    pub fn connection(&self) -> ConnectionState {
+        self.handle.connection()
     }
 
     /// Reports that the program could not reach a member, so that this node probes it now instead
@@ -257,6 +263,9 @@ impl Node {
     /// both sides merge later, and the later write of a key wins. So do not write a default just
     /// because a key is missing; apply the default when you read.
     ///
+    /// Stored data enters only its own cluster or an empty one. So a node with data starts none if it
+    /// finds only another cluster, or if it has only ever run alone and now has seeds.
+    ///
     /// Any other node tries its seeds forever. [`Node::joined_within`] gives up, and says why.
     ///
     /// # Errors
@@ -273,7 +282,8 @@ impl Node {
         self.handle.joined_within(limit).await
     }
 
-    /// Syncs the member list with these addresses. Returns how many answered.
+    /// Syncs the member list with these addresses. Returns how many answered. Unlike a seed, this
+    /// merges two clusters with all their data.
     ///
     /// # Errors
     ///

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tidings::errors::CommandError;
-use tidings_proto::View;
+use tidings_proto::{ConnectionState, View};
 
 use crate::server::query::Query;
 use crate::server::{ApiError, App};
@@ -20,11 +20,10 @@ pub(super) async fn healthz(State(app): State<Arc<App>>) -> Result<Response, Api
 }
 
 /// Ready: synced with a peer (or alone on purpose), and able to store writes.
-/// With `?connected`, which is for load balancers, it must not be cut off either.
+/// With `?connected`, which is for load balancers, it must not be isolated either.
 pub(super) async fn readyz(app: &App, query: &Query) -> Result<Response, ApiError> {
-    let is_cut_off = query.has("connected") && app.catalog.cuts().cut_off_since().is_some();
-    let cut =
-        is_cut_off.then(|| "this agent may be isolated: most members are unresponsive".to_owned());
+    let is_isolated = matches!(app.node.connection(), ConnectionState::Isolated { .. });
+    let cut = (is_isolated && query.has("connected")).then(|| CommandError::Isolated.to_string());
     let obstacle = app.node.query(|view, _| why_not_ready(view).or(cut));
     match obstacle.await? {
         None => Ok("ready\n".into_response()),

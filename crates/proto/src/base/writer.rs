@@ -20,10 +20,15 @@ pub fn member_of(writer: NodeId) -> u64 {
     writer.as_u128() as u64
 }
 
+/// Whether this is a writer id of the member, from before or after any of its restarts.
+pub(crate) fn is_of(writer: NodeId, member: NodeId) -> bool {
+    writer == member || member_of(writer) == member.short()
+}
+
 impl Dot {
     /// Whether the member with this id made the write, before or after any of its restarts.
     pub fn is_from(self, member: NodeId) -> bool {
-        self.origin == member || member_of(self.origin) == member.short()
+        is_of(self.origin, member)
     }
 }
 

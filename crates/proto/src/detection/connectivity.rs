@@ -67,9 +67,18 @@ impl CutSigns {
     }
 }
 
-/// The members that have failed without any sign that their process has ended.
+/// Whether it is a cut if the lost members are exactly as many as the live ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Tie {
+    #[default]
+    NoCut,
+    Cut,
+}
+
+/// Failed members, and which of them were lost together.
 #[derive(Debug, Default)]
 pub(crate) struct Silences {
+    tie: Tie,
     members: BTreeMap<Slot, SilentMember>,
     /// The listed ones that fell silent together, by the time of their verdict.
     together: BTreeSet<(Moment, Slot)>,
@@ -89,6 +98,8 @@ pub(crate) struct Silences {
 pub(crate) enum Silenced {
     /// It was live here until now.
     Witnessed { last_heard: Option<Time> },
+    /// The same, and its port is closed, so the verdict came without the usual wait.
+    Closed { last_heard: Option<Time> },
     /// A peer or the disk has named it.
     Reported { age: Duration },
 }
@@ -135,6 +146,10 @@ impl Connectivity {
 }
 
 impl Silences {
+    pub(crate) fn new(tie: Tie) -> Silences {
+        Silences { tie, ..Silences::default() }
+    }
+
     pub(crate) fn member_in(&self, slot: Slot) -> Option<NodeId> {
         self.members.get(&slot).map(|member| member.id)
     }
@@ -160,16 +175,17 @@ impl Silences {
         suspicion: Duration,
     ) {
         let (failed, heard) = match how {
-            Silenced::Witnessed { last_heard } => (moment(now), last_heard),
+            // A member that was heard while it was suspected can send, but does not receive.
+            Silenced::Witnessed { last_heard } => {
+                (moment(now), last_heard.filter(|&at| now.since(at) >= suspicion))
+            }
+            Silenced::Closed { last_heard } => (moment(now), last_heard),
             Silenced::Reported { age } => (before(moment(now), age), None),
         };
 
         // Otherwise one further loss on this side would make the cut a thing of the past.
         if !self.is_outnumbered || self.is_inherited() {
             let earliest = before(failed, suspicion * VERDICTS_SPREAD);
-
-            // A member that was heard while it was suspected can send, but does not receive.
-            let heard = heard.filter(|&at| now.since(at) >= suspicion);
             let began = heard.map_or(earliest, |at| earliest.max(moment(at)));
 
             // A node whose own packets are dropped hears the others, and fails them very slowly.
@@ -177,7 +193,7 @@ impl Silences {
             self.began = self.began.max(Some(began.min(answered)));
             self.is_outnumbered = false;
         }
-        if matches!(how, Silenced::Witnessed { .. }) {
+        if !matches!(how, Silenced::Reported { .. }) {
             self.last_verdict = Some(now);
         }
 
@@ -203,6 +219,16 @@ impl Silences {
         }
     }
 
+    pub(crate) fn is_outnumbered(&self) -> bool {
+        self.is_outnumbered
+    }
+
+    /// When the members that were lost together were last heard, unless this process never knew.
+    pub(crate) fn witnessed_since(&self) -> Option<Time> {
+        let began = self.began.filter(|_| !self.is_inherited())?;
+        Some(u64::try_from(began).map_or(Time::ZERO, Time))
+    }
+
     /// Whether a vote could end the cut. A lone survivor may be a majority only by its low id.
     pub(crate) fn is_outnumbered_in_company(&self, live: usize) -> bool {
         self.is_outnumbered && live > 1
@@ -220,7 +246,8 @@ impl Silences {
         let silent = if live == 1 { self.members.len() } else { self.together.len() };
 
         // Only a loss begins a cut, or members that leave would begin one long afterwards.
-        if std::mem::take(&mut self.has_new_loss) && silent > live {
+        let is_cut = silent > live || silent == live && self.tie == Tie::Cut;
+        if std::mem::take(&mut self.has_new_loss) && is_cut {
             self.is_outnumbered = true;
         } else if self.is_outnumbered && live > silent {
             self.is_outnumbered = false;
@@ -281,7 +308,7 @@ impl Silences {
 
     /// Since when this node has heard nobody, or nobody has answered it, if that is long. Without
     /// witnesses, its verdicts may take much longer.
-    fn isolated_since(
+    pub(crate) fn isolated_since(
         &self,
         peers: &(impl Iterator<Item = LivePeer> + Clone),
         now: Time,

@@ -9,6 +9,7 @@
 //!   | <-- indirect-ack |            |      any success ends the probe
 //! ```
 
+pub mod connection;
 pub mod connectivity;
 pub mod coordinates;
 pub(crate) mod detours;

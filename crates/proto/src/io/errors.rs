@@ -143,6 +143,17 @@ pub enum CommandError {
     },
     /// The cluster refuses this node. It is not a member until it is accepted.
     NotAdmitted(JoinFailure),
+    /// This node has stored data, and no seed leads to the cluster of that data or to an empty one.
+    OtherCluster {
+        /// Its data directory.
+        directory: String,
+        /// A seed; `None` if its name does not resolve.
+        addr: Option<SocketAddr>,
+        /// Why this node has not joined there.
+        reason: JoinFailure,
+    },
+    /// This node is isolated, so it cannot know what the other members have.
+    Isolated,
     /// Too many writes wait for the disk, or too many session reads wait for writes.
     Busy,
     /// Updates arrive faster than they reach other members: `waiting` of them are pending. Try again
@@ -253,6 +264,8 @@ pub enum JoinFailure {
     IdentityTaken,
     /// One end requires signatures, and does not accept the certificate of the other.
     Certificate,
+    /// The peer is still looking for its own cluster, which may be another than this node's.
+    Undecided,
 }
 
 impl fmt::Display for JoinFailure {
@@ -272,6 +285,7 @@ impl fmt::Display for JoinFailure {
                  log names it"
             }
             JoinFailure::Foreign => "the peer belongs to another cluster",
+            JoinFailure::Undecided => "the peer has not found its own cluster yet",
             JoinFailure::IdentityTaken => "this identity was retired or is in use elsewhere",
         })
     }
@@ -279,6 +293,9 @@ impl fmt::Display for JoinFailure {
 
 const OUTCOME_UNKNOWN: &str = "outcome unknown: the data directory does not accept writes, but this \
     one may be stored and take effect after a restart";
+
+const ISOLATED: &str = "this node is isolated from at least half of the members: ask another \
+    agent, or if they are gone for good, run `tidings force-leave --failed`";
 
 const SESSION_FULL: &str = "a session can follow at most 32 writers: send its writes to fewer \
     nodes, and read what many nodes have written without a session; a new session helps only if \
@@ -344,6 +361,10 @@ impl CommandError {
             CommandError::NotSynced => f.write_str("not yet synchronised with the cluster"),
             CommandError::NoSeed { addr, reason } => put_no_seed(f, (*addr, *reason)),
             CommandError::NotAdmitted(reason) => put_not_admitted(f, *reason),
+            CommandError::OtherCluster { directory, addr, reason } => {
+                put_other_cluster(f, directory, (*addr, *reason))
+            }
+            CommandError::Isolated => f.write_str(ISOLATED),
             CommandError::Busy => f.write_str("too many requests are waiting at this node"),
             CommandError::Overloaded { waiting, retry_after } => {
                 put_overloaded(f, *waiting, *retry_after)
@@ -422,6 +443,14 @@ fn put_overloaded(f: &mut fmt::Formatter<'_>, waiting: usize, pause: Duration) -
 fn put_no_seed(f: &mut fmt::Formatter<'_>, seed: Attempt) -> fmt::Result {
     put_attempt(f, "no seed or known member answers (", seed)?;
     f.write_str("); still retrying")
+}
+
+fn put_other_cluster(f: &mut fmt::Formatter<'_>, directory: &str, seed: Attempt) -> fmt::Result {
+    write!(f, "the data in {directory} is not known to belong to the cluster of the seeds")?;
+    put_attempt(f, " (", seed)?;
+    let addr = seed.0.map_or_else(|| "ADDRESS".to_owned(), |addr| addr.to_string());
+    write!(f, "): to join without that data, stop this node and empty the directory. ")?;
+    write!(f, "To merge the data into that cluster, run `tidings join {addr}` here")
 }
 
 fn put_join_failed(f: &mut fmt::Formatter<'_>, attempt: Attempt) -> fmt::Result {

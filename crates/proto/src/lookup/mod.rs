@@ -9,4 +9,4 @@ pub use self::grace::{Company, CutMark, CutMarks, GRACE_DEFAULT, Grace, GracePer
 pub use self::rules::{
     CutOff, Doubt, Fitness, Freshness, HostState, Listed, LookupCandidate, decide,
 };
-pub use self::witnesses::{Witness, seed_to_probe};
+pub use self::witnesses::{SeedAnswers, Witness, seed_to_probe};

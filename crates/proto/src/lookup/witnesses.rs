@@ -21,7 +21,7 @@ pub struct Witness {
 
 /// Only answers count, because a node whose own packets are dropped still hears its seeds.
 #[derive(Debug, Default)]
-pub(super) struct SeedAnswers {
+pub struct SeedAnswers {
     /// When the last probe was sent that each has answered.
     probed_at: BTreeMap<SocketAddr, Time>,
     missed_at: Option<Time>,
@@ -55,7 +55,7 @@ impl Witness {
 }
 
 impl SeedAnswers {
-    pub(super) fn review(&mut self, view: &View<'_>) -> Witness {
+    pub fn review(&mut self, view: &View<'_>) -> Witness {
         let Some(seeds) = ReachableSeeds::of(view) else {
             self.missed_at = Some(view.now().mono);
             return Witness { answered_at: None, missed_at: self.missed_at };
@@ -78,11 +78,13 @@ impl ReachableSeeds {
     /// `None` if they are too few.
     fn of(view: &View<'_>) -> Option<ReachableSeeds> {
         let all = BTreeSet::from_iter(view.seeds());
-        let mut others =
-            BTreeSet::from_iter(view.unsuspected_addresses().filter(|addr| all.contains(addr)));
-        let is_seed = others.remove(&view.me().addr);
+        let own = view.me().addr;
 
-        // A node that is its own sole seed would vouch for itself on either side.
+        // A sole seed is the evidence of every member that reaches it, so it has the same once one
+        // answers. Alone, it would vouch for itself against all others.
+        let counts = |addr: &SocketAddr| all.contains(addr) || all.iter().eq([&own]);
+        let mut others = BTreeSet::from_iter(view.unsuspected_addresses().filter(counts));
+        let is_seed = others.remove(&own);
         let needed = (all.len() / 2 + usize::from(!is_seed)).max(1);
         (others.len() >= needed).then_some(ReachableSeeds { others, needed })
     }

@@ -3,10 +3,12 @@
 pub mod call;
 pub mod facts;
 pub mod flaps;
+pub mod introduction;
 pub mod known;
 pub mod names;
 pub mod record;
 pub mod retention;
 pub mod roll;
+pub mod seed_history;
 pub mod split;
 pub mod table;

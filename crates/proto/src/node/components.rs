@@ -132,6 +132,8 @@ impl Node {
             self.deliver_notices();
         }
         self.lifecycle().run_timers();
+        // Otherwise the verdict that isolates this node would complete a receipt.
+        self.swim.follow_silences(&self.env);
         self.receipts().run_timers();
         self.replica().run_timers();
         self.aggregates().run_timers();

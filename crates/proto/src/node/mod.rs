@@ -65,8 +65,10 @@ use std::time::Duration;
 
 use crate::base::clocks::Hlc;
 use crate::base::hash::HashKey;
+use crate::base::policy::LOGS;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
+use crate::detection::connection::WitnessKind;
 use crate::io::{Alarm, CommandError, Event, Input, Outbox, Stats};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::known::Known;
@@ -96,6 +98,8 @@ pub use majority::attendance::Majority;
 pub use room::KeyspaceUse;
 #[doc(hidden)]
 pub use signed::KeyDelivery;
+#[doc(hidden)]
+pub use swim::former_seeds::SeedSettings;
 pub use swim::past::{Measurement, PastSuspicion};
 pub use swim::report::{Evidence, SuspicionLevel};
 pub use view::{Contact, EntryView, FlagView, View};
@@ -230,6 +234,7 @@ impl Node {
         node.swim.begin_with_status(status);
         node.replica().recover_flags();
         node.replica().read_modes();
+        node.swim.restore_seeds(&disk, &node.replica);
         node.lifecycle().rejoin(&disk.members);
         node.swim.restore(&disk, members, now.mono);
         node.majority.restore(&disk.roll, members, &node.env);
@@ -290,6 +295,9 @@ impl Node {
         }
         self.swim.note_fingerprint(now.mono);
         self.swim.follow_silences(&self.env);
+        if self.replica.has_synced() {
+            self.swim.on_state_synced();
+        }
         std::mem::swap(&mut self.env.out, out);
     }
 
@@ -346,6 +354,21 @@ impl Node {
     /// Call this before [`Command::SetSeeds`](crate::io::Command::SetSeeds) gives the others.
     pub fn set_unresolved_seeds(&mut self, names: usize) {
         self.lifecycle.set_unresolved_seeds(names);
+    }
+
+    /// Call this before [`Command::SetSeeds`](crate::io::Command::SetSeeds) too.
+    #[doc(hidden)]
+    pub fn describe_seeds(&mut self, settings: SeedSettings) {
+        self.swim.describe_seeds(settings);
+    }
+
+    /// Ends an isolation, because a witness has answered a request that was sent at `asked_at`.
+    #[doc(hidden)]
+    pub fn on_witness(&mut self, witness: WitnessKind, asked_at: Time) {
+        // The seeds may be on one side of a partition, and the leader on the other.
+        if witness == WitnessKind::Leader || self.view().live_entries(LOGS) == 0 {
+            self.swim.on_witness(asked_at, self.env.now.mono);
+        }
     }
 
     /// The time of the next timer. Call `handle` with [`Input::Tick`] then.

@@ -28,6 +28,9 @@ impl Node {
         // address is proven.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
         if probe.purpose == Purpose::Recontact {
+            if probe.target != sender && !self.swim().may_sync_with(sender, probe.addr) {
+                return;
+            }
             self.swim().on_peer_rediscovered(sender, probe.addr, fingerprints);
         }
         self.compare_fingerprints(sender, probe.addr, PeerReport::Ack(fingerprints, ack.summary));
@@ -43,7 +46,9 @@ impl Node {
         // member.
         let fingerprints = ack.fingerprints.unwrap_or(probe.fingerprints);
         let peer = result.map_or(probe.target, |(sender, _)| sender);
-        if probe.purpose == Purpose::Recontact {
+        if probe.purpose == Purpose::Recontact
+            && (probe.target == peer || self.swim().may_sync_with(peer, probe.addr))
+        {
             self.swim().on_peer_rediscovered(peer, probe.addr, fingerprints);
         }
         if peer == probe.target {

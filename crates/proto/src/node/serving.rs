@@ -7,7 +7,7 @@ use super::Node;
 use super::env::Phase;
 use super::env::{BytesFor, Source};
 use super::gossip::admission::RateLimitKey;
-use super::lifecycle::admitting::JoinTerms;
+use super::lifecycle::admitting::{JoinTerms, Recognition};
 use super::packets::Dropped;
 use super::replica::epoch_checks::{asks_for_state, is_about_state, offers_state};
 use super::signed::is_for_signed;
@@ -77,6 +77,9 @@ impl Node {
         let joins = Frames::new(body).flatten().next().is_some_and(|(kind, _)| kind == kind::JOIN);
         if !joins {
             self.swim().on_sign_of_life(sender);
+        }
+        if member.is_none() && self.swim().is_wary_of(sender) && !is_introductory(body) {
+            return self.gossip().send_response(BytesFor::Join, id, start);
         }
         if !self.gossip.budget_allows_answers() && asks_for_state(body) && !offers_state(body) {
             // An empty response means "ask again later". Silence would look like a firewall.
@@ -196,7 +199,11 @@ impl Node {
                 kind::MEMBER => records.push((Record::decode(body)?, gone_for.take())),
                 kind::MEMBER_PUSH => {} // the records follow
                 kind::MEMBER_DIGEST => {
-                    self.swim().put_members_page(&MemberDigest::decode(body)?, response);
+                    let digest = MemberDigest::decode(body)?;
+                    self.swim().put_members_page(&digest, response);
+                    if asks_for_first_page(&digest) {
+                        self.swim().introduce(response);
+                    }
                 }
                 _ => self.env.stats.frame_unknown += 1,
             }
@@ -222,6 +229,10 @@ impl Node {
     ) -> Result<(), DecodeError> {
         let answer = self.lifecycle().choose_answer(joiner, terms);
         let before = response.len();
+        // A join command has no terms, and merges on purpose.
+        let is_guess = terms.is_some_and(|terms| terms.recognition == Recognition::Lacking);
+        let is_refused = is_guess && self.swim().is_wary_of(joiner);
+        let meant_for = meant_for.or(is_refused.then(NodeId::default));
         let refusal =
             self.swim().serve_join(record, joiner, meant_for, data_dir, answer, response)?;
 
@@ -261,6 +272,20 @@ fn question_of(body: &[u8]) -> Result<Option<u8>, DecodeError> {
         (question, None) => Ok(question),
         _ => Err(DecodeError::Invalid("second question")),
     }
+}
+
+/// Whether a request only shows which cluster runs here, or asks for admission.
+fn is_introductory(body: &[u8]) -> bool {
+    match Frames::new(body).next() {
+        Some(Ok((kind::MEMBER_DIGEST, body))) => {
+            MemberDigest::decode(body).is_ok_and(|digest| asks_for_first_page(&digest))
+        }
+        first => matches!(first, Some(Ok((kind::JOIN | kind::PING, _)))),
+    }
+}
+
+fn asks_for_first_page(digest: &MemberDigest) -> bool {
+    digest.cursor == 0 && digest.fingerprints == [0]
 }
 
 fn is_for_replica(question: u8) -> bool {

@@ -25,6 +25,7 @@ use crate::config::Config;
 use crate::convergence::delay::Delays;
 use crate::convergence::held::Groups;
 use crate::convergence::quiet::{Comparing, LOSS_ASSUMED, Quiet, quiet};
+use crate::detection::connection::ConnectionState;
 use crate::detection::connectivity::{Connectedness, Connectivity, unsettled_period};
 use crate::detection::coordinates::{Coordinate, RoundTrip};
 use crate::dissemination::fetches::FETCHES_MAX;
@@ -171,6 +172,14 @@ impl<'a> View<'a> {
         let left =
             self.listed().filter(|&s| s != ME && table.standing(s) == Standing::Left).count();
         (self.alive(), self.failed(), left + 1 - me)
+    }
+
+    /// Whether this node may speak for its cluster. O(1) while all is calm.
+    pub fn connection(&self) -> ConnectionState {
+        match self.synced() {
+            true => self.node.swim.connection(&self.node.env),
+            false => ConnectionState::Joining,
+        }
     }
 
     /// Whether this node has lost most members to silence. It needs no vote, and so proves nothing.
@@ -779,6 +788,12 @@ impl<'a> View<'a> {
 
     pub fn seeds(&self) -> Vec<SocketAddr> {
         self.node.swim.seeds().collect()
+    }
+
+    /// Whether this node may join the seed without asking which cluster runs there.
+    #[doc(hidden)]
+    pub fn trusts_seed(&self, addr: SocketAddr) -> bool {
+        self.node.swim.trusts_seed(addr, &self.node.env, &self.node.replica)
     }
 
     pub fn config(&self) -> &'a Config {

@@ -14,6 +14,7 @@ use crate::base::time::Now;
 use crate::limits::{KEYSPACE_BYTES_MAX, MERGED_BYTES_MAX};
 use crate::membership::facts::Facts;
 use crate::membership::roll::Register;
+use crate::membership::seed_history::SeedHistory;
 use crate::state::entry::{Entry, READABLE};
 use crate::state::epochs::Epochs;
 use crate::state::store::Store;
@@ -34,6 +35,10 @@ const SIGNED: u8 = b'S';
 pub const ROLL_KEY: &[u8] = &[RESERVED, b'R'];
 const NO_NUMBERS: [u8; 16] = [0; 16];
 const ROLL_FORMAT: u8 = 1;
+
+/// The former seeds. This key has the class of the marker, which earlier releases skip.
+const SEEDS_KEY: &[u8] = &[FORMAT, b'S'];
+const SEEDS_FORMAT: u8 = 1;
 
 /// Numbers below these may have been used by an earlier process of this node. A new process starts
 /// above them.
@@ -148,6 +153,12 @@ pub fn roll_change(register: &Register) -> DiskChange {
     (ROLL_KEY.to_vec(), Some(checked(value)))
 }
 
+pub(crate) fn seeds_change(history: &SeedHistory) -> DiskChange {
+    let mut value = vec![SEEDS_FORMAT];
+    history.put(&mut value);
+    (SEEDS_KEY.to_vec(), Some(checked(value)))
+}
+
 /// A part of signed state.
 pub fn signed_change(at: &[u8], value: Option<&[u8]>) -> DiskChange {
     ([&[SIGNED], at].concat(), value.map(|value| checked(value.to_vec())))
@@ -184,6 +195,7 @@ pub struct Recovered {
     pub reserved: Option<Reserved>,
     pub members: Vec<Facts>,
     pub roll: Register,
+    pub seeds: Option<SeedHistory>,
     pub epochs: Epochs,
     /// The pairs that were given to [`signed_change`].
     pub signed: Vec<(Vec<u8>, Vec<u8>)>,
@@ -300,6 +312,10 @@ fn read_pair(
         }
         EPOCHS => into.epochs = Epochs::restore(value).ok()?.with_plausible_floor(now.wall_ms),
         SIGNED => into.signed.push((rest.to_vec(), value.to_vec())),
+        FORMAT if at == SEEDS_KEY => {
+            let history = value.strip_prefix(&[SEEDS_FORMAT])?;
+            into.seeds = Some(SeedHistory::read(&mut Reader::new(history)).ok()?);
+        }
         FORMAT => {}
         MEMBER => into.members.push(Facts::decode(value).ok()?),
         _ => return None,

@@ -125,6 +125,8 @@ pub mod kind {
     pub const JOIN_TERMS: u8 = 90;
     /// The whole response of a synced member to a join that has asked only for that.
     pub const HAS_JOINED: u8 = 91;
+    /// Follows the first page of members, for a node that asks which cluster runs here.
+    pub const INTRODUCTION: u8 = 92;
 }
 
 /// Iterates over the frames of a body. Ends with an error at the first malformed frame.

@@ -56,6 +56,8 @@ pub struct Own {
     pub slow_commit: Option<Duration>,
     /// It has lost most members to silence.
     pub cut: Option<Cut>,
+    /// It refuses to speak for the cluster.
+    pub is_isolated: bool,
     /// What needs a majority of the members that count, and cannot wait much longer.
     pub overdue: Option<Overdue>,
     pub owns_by_majority: bool,

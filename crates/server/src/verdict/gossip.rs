@@ -11,8 +11,9 @@ use super::words::{expiry, listed, some_have};
 use crate::api::verdict::{Level, Problem};
 
 /// The alarms that explain why an agent cannot join, the most telling first.
-const OBSTACLES: [&Row; 5] = [
+const OBSTACLES: [&Row; 6] = [
     rows::CERTIFICATE_REFUSED,
+    rows::STRANGER,
     rows::JOIN_COMMAND_FAILED,
     rows::TOO_FEW_SEEDS,
     rows::UNKNOWN_KEY,
@@ -142,7 +143,7 @@ pub(super) fn no_majority(own: &Own) -> Option<Problem> {
     Some(rows::NO_MAJORITY.problem(&what).costing(cost))
 }
 
-pub(super) fn failed(Facts { members, failed, .. }: &Facts) -> Option<Problem> {
+pub(super) fn failed(Facts { own, members, failed, .. }: &Facts) -> Option<Problem> {
     let first = word(failed.first()?);
     let what =
         format!("{} failed: {}", some_have(failed.len(), *members, "member"), listed(failed));
@@ -150,7 +151,12 @@ pub(super) fn failed(Facts { members, failed, .. }: &Facts) -> Option<Problem> {
         "start {first} or repair its network; `tidings why {first}` has the evidence. If it is \
          gone for good, run `tidings force-leave {first}`"
     );
-    Some(rows::MEMBERS_FAILED.problem(&what).advising(&next))
+    let mut problem = rows::MEMBERS_FAILED.problem(&what).advising(&next);
+    if own.is_isolated {
+        problem.cost += " This agent cannot tell them from the other side of a network partition, \
+            so it refuses consistent reads, receipts, complete backups and changes of ACLs.";
+    }
+    Some(problem)
 }
 
 pub(super) fn signed_lag(own: &Own) -> Option<Problem> {

@@ -78,13 +78,70 @@ fn a_restarted_node_does_not_join_a_stranger_at_a_remembered_address() {
 }
 
 #[test]
-fn a_seed_leads_to_whichever_cluster_runs_at_its_address() {
+fn a_former_seed_leads_to_whichever_cluster_runs_at_its_address() {
     let mut world = two_clusters(2);
     world.command(0, Command::SetSeeds { addrs: vec![world.addr(2)] });
     world.crash(2);
     reuse_address(&mut world, "stranger");
     world.run_for(secs(60));
     assert!(world.all_see_alive(4) && world.get(3, "ours").is_some());
+}
+
+#[test]
+fn a_directory_without_a_history_adopts_its_seeds_only_if_it_remembers_a_member() {
+    for remembers in [true, false] {
+        let mut world = World::converged(1, recording(), 2, &lan_durable());
+        let other = world.add_node("other", lan_durable());
+        world.run_for(secs(2));
+        world.set(0, "ours", "v");
+        world.set(other, "theirs", "v");
+        world.run_for(secs(2));
+        if remembers {
+            world.store_members();
+        }
+
+        (0..2).for_each(|host| world.crash(host));
+        world.set_join(0, &[other]);
+        world.restart(0);
+        world.run_for(secs(20));
+        assert_eq!(world.get(other, "ours").is_some(), remembers);
+        assert_eq!(world.view(0).synced(), remembers);
+    }
+}
+
+#[test]
+fn a_namesake_of_a_lost_member_is_a_stranger_if_it_has_stored_keys() {
+    let mut world = joined(4, recording(), 3, &lan_durable());
+    world.destroy(2);
+    world.split_off([2]);
+    world.set_join(2, &[]);
+    world.restart(2);
+    world.run_for(secs(20));
+    world.set(2, "trial", "v");
+    world.run_for(secs(2));
+
+    world.net.heal();
+    world.run_for(secs(60));
+    assert!(world.get(0, "trial").is_none() && raised(&world, 0, "stranger"));
+}
+
+#[test]
+fn certificates_of_one_authority_let_stored_data_into_a_cluster_at_new_seeds() {
+    let mut world = World::new(1, recording());
+    for name in ["survivor", "restored"] {
+        let host = world.place(name, lan_durable());
+        world.certify(host, &[]);
+        world.start(host);
+        world.run_for(secs(2));
+        world.set(host, name, "v");
+        world.run_for(secs(2));
+    }
+
+    world.crash(0);
+    world.set_join(0, &[1]);
+    world.restart(0);
+    world.run_for(secs(20));
+    assert!(world.get(0, "restored").is_some() && world.get(1, "survivor").is_some());
 }
 
 #[test]

@@ -107,6 +107,7 @@ impl Builder {
             bound,
             address,
             seeds,
+            protected: self.protected_directory(),
             storage,
         };
         let launch = Launch::new(parts, &mut pairs, runtime.clone());
@@ -119,6 +120,15 @@ impl Builder {
         publisher.start(&mut launch, before, self.restored_health);
         launch.keep(self.options());
         Ok((Node { handle: launch.spawn() }, starting, known))
+    }
+
+    fn protected_directory(&self) -> Option<String> {
+        // Sites start apart, and their gateways have rules of their own for whom they trust.
+        #[cfg(feature = "sites")]
+        if self.sites.in_pool.is_some() {
+            return None;
+        }
+        self.data_dir.as_ref().map(|dir| dir.display().to_string())
     }
 
     fn options(&self) -> Options {

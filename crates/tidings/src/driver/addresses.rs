@@ -7,6 +7,7 @@ use std::time::Duration;
 use tidings_proto::Time;
 use tidings_proto::io::{Command, CommandId, Input};
 use tidings_proto::limits::SEEDS_MAX;
+use tidings_proto::node::SeedSettings;
 use tokio::sync::watch;
 
 use super::Driver;
@@ -67,15 +68,17 @@ impl Driver {
     pub(super) fn on_seeds_resolved(&mut self, before: &Found) {
         let addrs = &self.seeds.found.addrs;
         if *addrs == before.addrs && self.seeds.found.missing() == before.missing() {
-            return;
+            return self.describe_seeds();
         }
         let members = self.readers.mirror.shared.members();
         let is_new = |addr: &SocketAddr| {
             !before.addrs.contains(addr) && members.iter().all(|member| member.addr != *addr)
         };
-        let new: Vec<SocketAddr> = addrs.iter().copied().filter(is_new).collect();
+        let mut new: Vec<SocketAddr> = addrs.iter().copied().filter(is_new).collect();
         self.check_address(None);
         self.give_seeds();
+        // A command would merge with any cluster. The core first asks who runs at the others.
+        new.retain(|&addr| self.core.view().trusts_seed(addr));
         // The core contacts each seed again and again, but only one every few periods.
         if !new.is_empty() && !self.core.view().joining() {
             self.submit(Command::Join { addrs: new, retry: false }, None);
@@ -89,9 +92,15 @@ impl Driver {
             addrs.swap(SEEDS_MAX - 1, SEEDS_MAX + own);
         }
         addrs.truncate(SEEDS_MAX);
-        self.core.set_unresolved_seeds(self.seeds.found.missing());
+        self.describe_seeds();
         let id = CommandId(self.number());
         self.feed(Input::Command { id, command: Command::SetSeeds { addrs } });
+    }
+
+    pub(super) fn describe_seeds(&mut self) {
+        let (names, protected) = (self.seeds.found.names.clone(), self.protected.clone());
+        self.core.describe_seeds(SeedSettings { names, protected });
+        self.core.set_unresolved_seeds(self.seeds.found.missing());
     }
 
     /// This needs no timer of its own, because the core has one in every probe period.

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::io::{Command, CommandError, Reply, Stats};
-use tidings_proto::{NodeId, View};
+use tidings_proto::{ConnectionState, NodeId, View};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::connection::FoundState;
 use super::departure::{Departure, DepartureWatch};
 use super::mirror::Mirror;
 use super::weak::{RENEWAL_PAUSE, is_renewing, set_tag};
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) indexes: watch::Receiver<Indexes>,
     /// Whether the node has found its cluster and has its data.
     pub(crate) synced: watch::Receiver<bool>,
+    pub(super) connection: watch::Receiver<FoundState>,
     pub(crate) ended: watch::Receiver<Option<Ended>>,
     pub(crate) losses: Arc<Losses>,
     /// Becomes true when the node leaves. Leases wait for this.
@@ -105,6 +107,10 @@ impl Handle {
 
     pub(crate) fn members(&self) -> Members {
         self.shared.mirror.members()
+    }
+
+    pub(crate) fn connection(&self) -> ConnectionState {
+        self.shared.connection.borrow().now()
     }
 
     pub(crate) async fn query<R: Send + 'static>(

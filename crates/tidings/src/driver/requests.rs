@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event, Input, Reply, Stats};
 use tidings_proto::limits::SEEDS_MAX;
 use tidings_proto::state::memory::ProcessMemory;
-use tidings_proto::{NodeId, View};
+use tidings_proto::{NodeId, Time, View};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -59,6 +59,8 @@ pub(crate) enum DriverRequest {
     RegisteredMemory(usize),
     /// Replaces the seeds.
     Seeds(Box<Seeds>),
+    /// The Raft leader has answered a request of this time.
+    LeaderAnswered(Time),
     /// Fetches the records of access control from this member.
     SyncAcl(NodeId),
     /// Stops counting the members that are not live, and names the failed ones.
@@ -150,6 +152,7 @@ impl Driver {
                     None => remember.store(|_| Ok(())),
                 },
                 Some(DriverRequest::Seeds(seeds)) => self.switch_seeds(*seeds),
+                Some(DriverRequest::LeaderAnswered(asked_at)) => self.on_leader_answer(asked_at),
                 Some(DriverRequest::SyncAcl(_) | DriverRequest::Commit)
                     if self.renewal.is_storing() => {}
                 Some(DriverRequest::SyncAcl(peer)) => self.sync_acl(peer),
@@ -246,7 +249,7 @@ impl Driver {
         match &command {
             Command::SetSeeds { addrs } if addrs.len() <= SEEDS_MAX => {
                 self.seeds = Seeds::fixed(addrs.clone());
-                self.core.set_unresolved_seeds(0);
+                self.describe_seeds();
             }
             Command::Join { addrs, retry: false } => {
                 addrs.iter().take(SEEDS_MAX).for_each(|&to| self.find_address_for(to));

@@ -28,6 +28,8 @@ pub(crate) struct Seeds {
 pub(crate) struct Found {
     /// In the order of the seeds.
     pub(crate) addrs: Vec<SocketAddr>,
+    /// Each seed as it was typed, with its addresses.
+    pub(crate) names: Vec<(String, Vec<SocketAddr>)>,
     /// The names without an address, with the reason. Their old addresses are not kept, because
     /// another cluster may get them.
     pub(crate) unresolved: BTreeMap<String, String>,
@@ -117,6 +119,7 @@ async fn look_up(host: &Host, seeds: &[String], limit: Duration) -> Found {
     }
     let (mut found, mut seen) = (Found::default(), BTreeSet::new());
     for (at, result) in results {
+        found.names.push((seeds[at].clone(), result.as_ref().cloned().unwrap_or_default()));
         match result {
             Ok(mut addrs) => {
                 addrs.sort_unstable(); // name servers rotate them

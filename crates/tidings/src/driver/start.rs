@@ -12,6 +12,7 @@ use tidings_proto::{Config, Identity, Tuner, View};
 use tokio::sync::{mpsc, watch};
 
 use super::addresses::OwnAddress;
+use super::connection::ConnectionWatch;
 use super::datagrams::WaitingDatagrams;
 use super::departure::Departure;
 use super::keys::KeyWatch;
@@ -52,6 +53,8 @@ pub(crate) struct Parts {
     pub(crate) bound: Bound,
     pub(crate) address: OwnAddress,
     pub(crate) seeds: Seeds,
+    /// The data directory, if its data has to stay in its cluster.
+    pub(crate) protected: Option<String>,
     pub(crate) storage: Storage,
 }
 
@@ -180,7 +183,9 @@ impl Driver {
             storage: parts.storage,
             callers,
             seeds: parts.seeds,
+            protected: parts.protected,
             address: parts.address,
+            connection: ConnectionWatch::new(),
             readers,
             attachments: Vec::new(),
             timer: bound.timer,
@@ -207,6 +212,7 @@ impl Driver {
             registry,
             indexes: self.readers.indexes.subscribe(),
             synced: self.readers.synced.subscribe(),
+            connection: self.connection.shown.subscribe(),
             ended,
             losses: self.losses.clone(),
             leaving: Departure::default(),

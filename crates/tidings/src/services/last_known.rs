@@ -8,7 +8,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use tidings_proto::lookup::{CutMark, CutMarks, GRACE_DEFAULT, GracePeriods, GraceTerms, Witness};
-use tidings_proto::{NodeId, Time, View};
+use tidings_proto::{ConnectionState, NodeId, Time, View};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -123,7 +123,8 @@ impl MarkedHosts {
         let marks = self.grace.mark(view, terms);
         let began = marks.since.map(|since| self.instant_of(since, now));
         *locked(&cuts.cut_off_since) = began.filter(|_| marks.is_cut_off);
-        if self.grace.awaits_witness() {
+        let is_isolated = matches!(view.connection(), ConnectionState::Isolated { .. });
+        if is_isolated || self.grace.awaits_witness() {
             cuts.ask_witnesses();
         }
 

@@ -1,5 +1,5 @@
-//! Asks the Raft leader and probes the seeds while lookups are in doubt about failed hosts. An
-//! answer shows that those hosts are dead; [`tidings_proto::lookup`] has the rules.
+//! Asks the Raft leader and probes the seeds while the node is isolated, or lookups are in doubt about
+//! failed hosts. An answer shows that those hosts are dead; [`tidings_proto::lookup`] has the rules.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tracing::Instrument;
 
 use super::last_known::Cuts;
-use crate::driver::{Handle, WeakHandle};
+use crate::driver::{DriverRequest, Handle, WeakHandle};
 use crate::errors::Stopped;
 use crate::mutex::locked;
 
@@ -59,7 +59,7 @@ async fn ask_leader(
         match check().await {
             Some(true) => {
                 locked(&cuts.leader).answered_at = Some(began);
-                link.query(|_| ()).await?; // the catalog changes only in a turn of the loop
+                link.send_request(DriverRequest::LeaderAnswered(began)).await?;
             }
             Some(false) => {
                 let ended = now().await?;

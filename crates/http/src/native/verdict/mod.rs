@@ -20,11 +20,11 @@ use axum::extract::State;
 use axum::response::Response;
 use tidings::Status;
 use tidings::watch::Alarm;
-use tidings_proto::View;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{CommandError, JoinFailure, Ownership};
 use tidings_proto::node::Majority;
 use tidings_proto::trust::certificate::Role;
+use tidings_proto::{ConnectionState, View};
 use tidings_server::api::verdict::Verdict;
 use tidings_server::verdict::facts::{Cut, Outnumbered, Overdue};
 use tidings_server::verdict::facts::{Facts, Own, Services, SignedLag};
@@ -71,6 +71,7 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
     facts.access.gaps = access::gaps(app).await?;
     let facts = app.node.query(move |view, _| {
         facts.own.cut = cut(view);
+        facts.own.is_isolated = matches!(view.connection(), ConnectionState::Isolated { .. });
         facts.own.outnumbered = outnumbered(view.majority());
         if facts.own.outnumbered.is_some() {
             let signing = (has_acls && cannot_sign_acls(view)).then_some(Overdue::SigningAcls);

@@ -224,7 +224,8 @@ pub enum Alarm {
         /// The address in its record.
         addr: SocketAddr,
     },
-    /// A node of another cluster runs at the address of a lost member. The clusters stay apart.
+    /// A node of another cluster runs at a seed or at the address of a lost member. The clusters
+    /// stay apart.
     Stranger {
         /// The name of that node.
         name: String,

@@ -14,10 +14,19 @@ use crate::wire::frame::{kind, put_frame};
 pub(crate) struct JoinTerms {
     pub wanted: WantedAnswer,
     pub joiner: PeerState,
+    pub recognition: Recognition,
+}
+
+/// Whether the joiner has found that the two belong to one cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recognition {
+    Lacking,
+    Given,
 }
 
 const WANTS_LIST: u8 = 1;
 const IS_SYNCED: u8 = 2;
+const RECOGNISES: u8 = 4;
 /// A mark in `STILL_JOINING`, which only release 0.8 reads.
 const CALLS_BACK: u8 = 1;
 
@@ -25,7 +34,8 @@ impl JoinTerms {
     pub(super) fn put(self, out: &mut Vec<u8>) {
         let wanted = if self.wanted == WantedAnswer::List { WANTS_LIST } else { 0 };
         let joiner = if self.joiner == PeerState::Synced { IS_SYNCED } else { 0 };
-        put_frame(out, kind::JOIN_TERMS, |out| out.push(wanted | joiner));
+        let recognition = if self.recognition == Recognition::Given { RECOGNISES } else { 0 };
+        put_frame(out, kind::JOIN_TERMS, |out| out.push(wanted | joiner | recognition));
     }
 
     pub(crate) fn decode(body: &[u8]) -> Decoded<JoinTerms> {
@@ -33,6 +43,10 @@ impl JoinTerms {
         Ok(JoinTerms {
             wanted: if flags & WANTS_LIST != 0 { WantedAnswer::List } else { WantedAnswer::Status },
             joiner: if flags & IS_SYNCED != 0 { PeerState::Synced } else { PeerState::Searching },
+            recognition: match flags & RECOGNISES {
+                0 => Recognition::Lacking,
+                _ => Recognition::Given,
+            },
         })
     }
 }

@@ -1,8 +1,11 @@
 //! Decides whether the seeds that have answered are enough to start a cluster, and names the others.
 
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 
+use crate::base::id::NodeId;
 use crate::io::JoinFailure;
 
 /// The seeds that a node without state waits for before it starts a cluster.
@@ -16,7 +19,34 @@ pub(crate) struct AwaitedSeeds {
     pub needs_majority: bool,
 }
 
+/// The member that has answered at an address, or the reason once a request there has failed.
+pub(super) type SeedAnswer = Result<NodeId, Option<JoinFailure>>;
+
 impl AwaitedSeeds {
+    /// A name counts once, whatever its addresses, and so does a node that answers under several names.
+    pub(super) fn count<'a>(
+        answers: impl Iterator<Item = (Cow<'a, str>, SocketAddr, SeedAnswer)>,
+        unresolved: usize,
+        needs_majority: bool,
+    ) -> AwaitedSeeds {
+        let (mut answered, mut missing) = (BTreeMap::new(), Vec::new());
+        for (name, addr, answer) in answers {
+            match answer {
+                Ok(member) => drop(answered.entry(name).or_insert(member)),
+                Err(reason) => missing.push((name, (addr, reason))),
+            }
+        }
+
+        let mut counted = BTreeSet::from_iter(answered.keys().cloned());
+        missing.retain(|(name, _)| counted.insert(name.clone()));
+        AwaitedSeeds {
+            answered: BTreeSet::from_iter(answered.into_values()).len(),
+            missing: missing.into_iter().map(|(_, failure)| failure).collect(),
+            unresolved,
+            needs_majority,
+        }
+    }
+
     pub(super) fn seeds(&self) -> usize {
         self.answered + self.missing.len() + self.unresolved
     }

@@ -33,7 +33,7 @@ impl LifecycleCx<'_> {
         let addr = self.swim.table().addr(member);
 
         let start = self.env.begin();
-        self.put_join(Some(id), Some(WantedAnswer::Status));
+        self.put_join(addr, Some(id), Some(WantedAnswer::Status));
         let asked = PendingRequest { ask: RequestKind::CallBack, peer: Some(id), addr };
         self.gossip().ask(start, asked, JOIN_REQUEST_TIMEOUT);
     }

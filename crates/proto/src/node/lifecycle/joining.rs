@@ -18,7 +18,7 @@ use crate::node::env::Source;
 use crate::node::env::requests::RequestKind;
 use crate::node::env::requests::{JoinPage, PendingRequest};
 use crate::node::lifecycle::LifecycleCx;
-use crate::node::lifecycle::admitting::JoinTerms;
+use crate::node::lifecycle::admitting::{JoinTerms, Recognition};
 use crate::node::lifecycle::search::{
     ClusterSearch, ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, WantedAnswer,
 };
@@ -105,7 +105,7 @@ impl Joins {
 
     /// Whether this node is still looking for its cluster.
     pub(crate) fn is_joining(&self) -> bool {
-        self.search.is_some()
+        self.search.as_ref().is_some_and(|search| !search.only_listens)
     }
 }
 
@@ -113,6 +113,7 @@ impl LifecycleCx<'_> {
     pub(crate) fn join(&mut self, command: Option<CommandId>, addrs: Vec<SocketAddr>, retry: bool) {
         if retry {
             self.swim.add_seeds(&addrs);
+            self.swim().record_seeds();
             self.search(&addrs);
             return self.reply_join(command, Ok(0));
         }
@@ -183,15 +184,21 @@ impl LifecycleCx<'_> {
     }
 
     pub(crate) fn send_join(&mut self, id: u64, addr: SocketAddr) {
-        // A seed may lead to any cluster, but an address from the disk only to this node's own.
+        let (recognised, is_trusted) =
+            (self.swim.recognised_at(addr), self.swim().trusts_seed(addr));
         let search = self.lifecycle.joins.search.as_ref().filter(|_| id == SEARCH);
-        let is_member =
-            search.is_some_and(|search| search.plan.origin_of(addr) == ContactOrigin::Member);
-        let meant_for = is_member.then(|| self.swim.recognised_at(addr).unwrap_or_default());
+        let meant_for = match search.map(|search| search.plan.origin_of(addr)) {
+            // A command may lead to any cluster.
+            None => None,
+            Some(ContactOrigin::Seed) if is_trusted || recognised.is_some() => None,
+            Some(ContactOrigin::Seed | ContactOrigin::Member) => {
+                Some(recognised.unwrap_or_default())
+            }
+        };
         let wanted = search.map(|search| search.plan.wanted_of(addr));
 
         let start = self.env.begin();
-        self.put_join(meant_for, wanted);
+        self.put_join(addr, meant_for, wanted);
         let ask = RequestKind::Join { attempt: id, page: JoinPage::First };
         let timeout = self.join_timeout(id, addr);
         let sent = self.gossip().ask(start, PendingRequest { ask, peer: None, addr }, timeout);
@@ -204,7 +211,12 @@ impl LifecycleCx<'_> {
     }
 
     /// With `meant_for`, only that member and those that know this node admit it.
-    pub(super) fn put_join(&mut self, meant_for: Option<NodeId>, wanted: Option<WantedAnswer>) {
+    pub(super) fn put_join(
+        &mut self,
+        to: SocketAddr,
+        meant_for: Option<NodeId>,
+        wanted: Option<WantedAnswer>,
+    ) {
         let out = &mut self.env.out.bytes;
         put_frame(out, kind::JOIN, |out| meant_for.into_iter().for_each(|id| put_id(out, id)));
         if self.env.config.unique_data_dir && self.env.config.durable {
@@ -215,7 +227,9 @@ impl LifecycleCx<'_> {
         if let Some(wanted) = wanted {
             let joiner =
                 if self.swim.is_synced() { PeerState::Synced } else { PeerState::Searching };
-            JoinTerms { wanted, joiner }.put(out);
+            let recognition =
+                self.swim.recognised_at(to).map_or(Recognition::Lacking, |_| Recognition::Given);
+            JoinTerms { wanted, joiner, recognition }.put(out);
         }
     }
 
@@ -382,6 +396,26 @@ impl LifecycleCx<'_> {
         }
     }
 
+    /// The peer does not know this node, and admits it only if this node finds that the two belong
+    /// together.
+    fn on_unknown_to(&mut self, attempt: u64, peer: Peer) {
+        let origin = self.tell_search(|plan| plan.origin_of(peer.addr));
+        let failure = match origin.filter(|_| attempt == SEARCH) {
+            None => JoinFailure::Foreign,
+            // A new node has nothing by which it could recognise a cluster.
+            Some(ContactOrigin::Seed) if !self.swim().is_bound() => JoinFailure::Undecided,
+            Some(_) => match self.swim().recognise(peer.id, peer.addr) {
+                Belongs::Elsewhere(_) => JoinFailure::Foreign,
+                Belongs::Nowhere => JoinFailure::Undecided,
+                Belongs::Here | Belongs::Unknown => {
+                    self.tell_search(|plan| plan.on_undecided(peer.addr));
+                    return;
+                }
+            },
+        };
+        self.on_join_failed(attempt, peer.addr, failure);
+    }
+
     fn on_join_refused(
         &mut self,
         attempt: u64,
@@ -392,16 +426,14 @@ impl LifecycleCx<'_> {
         let (reason, holder) = (r.u8("refusal")?, r.id("holder")?);
         let me = self.swim.me().clone();
         if reason == Refusal::OwnRequest as u8 {
-            self.tell_search(|plan| plan.on_own_address(addr));
-            self.on_join_failed(attempt, addr, JoinFailure::NoAddress);
+            match attempt {
+                SEARCH => drop(self.tell_search(|plan| plan.on_own_address(addr))),
+                _ => self.on_join_failed(attempt, addr, JoinFailure::NoAddress),
+            }
             return Ok(());
         }
         if reason == Refusal::Unknown as u8 {
-            if attempt != SEARCH || self.swim().recognise(holder, addr) == Belongs::Elsewhere {
-                self.on_join_failed(attempt, addr, JoinFailure::Foreign);
-            } else {
-                self.tell_search(|plan| plan.on_undecided(addr));
-            }
+            self.on_unknown_to(attempt, Peer { id: holder, addr });
             return Ok(());
         }
         if reason == Refusal::Replaces as u8 && !self.swim.is_live_elsewhere(holder, me.addr) {

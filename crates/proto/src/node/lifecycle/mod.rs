@@ -161,7 +161,8 @@ impl Drop for LifecycleCx<'_> {
     fn drop(&mut self) {
         let search = self.lifecycle.joins.search.as_ref();
         self.swim.set_joining(Joining {
-            is_searching: search.is_some(),
+            is_searching: self.lifecycle.joins.is_joining(),
+            kept_out: search.and_then(|search| search.kept_out),
             lacks_list: search.is_some_and(|search| !search.plan.has_list()),
             refused: search.and_then(|search| search.plan.refused()),
             no_answer: search.and_then(|search| search.no_answer(self.swim.table().live().len())),

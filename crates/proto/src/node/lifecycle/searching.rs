@@ -3,7 +3,8 @@
 //!
 //! A new node that reaches no seed does not start a cluster, unless it is a seed itself. Otherwise a
 //! wrong address would create a cluster of one node that looks healthy. Unless `seed_majority` is
-//! off, a node without state also needs an answer from most of its seeds.
+//! off, a node without state also needs an answer from most of its seeds. A node with state starts
+//! none if it finds only strangers, or if its seeds are the first that it has.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -22,6 +23,7 @@ use crate::node::lifecycle::joining::SEARCH;
 use crate::node::lifecycle::search::{
     ClusterSearch, JOIN_REQUEST_TIMEOUT, PeerState, ROUND, SearchSituation, SearchStep, StoredState,
 };
+use crate::node::swim::Replicated;
 
 /// A search that is under way.
 #[derive(Debug)]
@@ -38,6 +40,10 @@ pub(crate) struct SeedSearch {
     /// The entries that downloads had brought at the last step.
     received: u64,
     pub awaited_seeds: Option<AwaitedSeeds>,
+    /// See `Joining::kept_out`.
+    pub kept_out: Option<(Option<SocketAddr>, JoinFailure)>,
+    /// The node has started a cluster, and goes on asking seeds that have only led back to it.
+    pub only_listens: bool,
 }
 
 /// A stall is this much longer than the timeout of a request.
@@ -53,6 +59,8 @@ impl SeedSearch {
             state,
             received: 0,
             awaited_seeds: None,
+            kept_out: None,
+            only_listens: false,
         }
     }
 
@@ -105,7 +113,7 @@ impl LifecycleCx<'_> {
             search.plan.add_self_as_seed();
         }
         search.plan.add_seeds(&addrs);
-        search.at = now;
+        (search.at, search.only_listens) = (now, false);
     }
 
     /// Replaces the seeds. A node that is still looking for its cluster looks there from now on.
@@ -171,13 +179,15 @@ impl LifecycleCx<'_> {
 
         // Addresses that do not answer need not delay this node: `contact_seed` keeps trying the
         // seeds, and members that list a lost node contact it.
-        if nobody_to_ask && self.swim.is_synced() || self.ask_search(ClusterSearch::is_over) {
+        let is_done = nobody_to_ask && self.swim.is_synced();
+        let has_own_seeds = self.ask_search(|plan, _| plan.has_own_seeds());
+        if is_done && !has_own_seeds || self.ask_search(ClusterSearch::is_over) {
             self.lifecycle.joins.search = None;
             // Contact a seed soon: a node that has only just started may have found another part of
             // the cluster.
             self.swim.contact_seed_soon();
         } else if let Some(search) = &mut self.lifecycle.joins.search {
-            search.at = search.plan.deadline(now);
+            (search.at, search.only_listens) = (search.plan.deadline(now), is_done);
         }
     }
 
@@ -281,7 +291,13 @@ impl LifecycleCx<'_> {
     /// Says why this node is not synced, where an operator can help.
     fn report_wait(&mut self) {
         let awaited = self.awaited_seeds().filter(|_| self.may_begin());
+        let is_kept_out = self.is_kept_out();
         let search = self.lifecycle.joins.search.as_mut().expect("only a search waits");
+        let stranger = self.swim.stranger_among_seeds().map(|addr| (addr, JoinFailure::Foreign));
+        let failure = stranger.or(search.plan.first_failure()).map(|(addr, why)| (Some(addr), why));
+        let unresolved = search.unresolved.then_some((None, JoinFailure::Unresolved));
+        search.kept_out = failure.or(unresolved).filter(|_| is_kept_out);
+
         let is_starting = !self.swim.is_synced() && search.plan.refused().is_none();
         search.awaited_seeds =
             awaited.filter(|it| is_starting && search.plan.count_synced() == 0 && it.has_failure());
@@ -290,7 +306,10 @@ impl LifecycleCx<'_> {
         if let Some(awaited) = search.awaited_seeds.as_ref().filter(|it| it.forbid_start()) {
             let (answered, seeds) = (awaited.answered, awaited.seeds());
             self.env.alarm(Alarm::TooFewSeeds { answered, seeds });
-        } else if is_starting && let Some((addr, reason)) = search.no_answer(live_peers) {
+        } else if is_starting
+            && stranger.is_none()
+            && let Some((addr, reason)) = search.no_answer(live_peers)
+        {
             self.env.alarm(Alarm::NoSeed { addr, reason });
         }
     }
@@ -302,11 +321,27 @@ impl LifecycleCx<'_> {
         is_seed || self.has_state() || !self.swim.table().live().is_empty()
     }
 
+    /// Whether this node would serve stored data that may have nothing to do with its seeds.
+    fn is_kept_out(&self) -> bool {
+        let search = self.lifecycle.joins.search.as_ref().expect("only a search bootstraps");
+        let has_other_seeds = search.plan.has_addresses() || search.unresolved;
+        let is_misplaced = self.swim.stranger_among_seeds().is_some()
+            || self.swim.has_only_run_alone() && has_other_seeds;
+
+        is_misplaced
+            && search.state == StoredState::Present
+            && self.env.config.durable
+            && self.swim.protected_directory().is_some()
+            && self.swim.table().live().is_empty()
+            && !self.swim.is_synced()
+    }
+
     /// Declares this node synced, unless it has to wait for its seeds: its own state is the state of
     /// the cluster.
     fn start_cluster(&mut self) {
         let awaited = self.awaited_seeds();
-        if self.swim.is_synced() || awaited.as_ref().is_some_and(AwaitedSeeds::forbid_start) {
+        let must_wait = awaited.as_ref().is_some_and(AwaitedSeeds::forbid_start);
+        if self.swim.is_synced() || must_wait || self.is_kept_out() {
             return;
         }
 
@@ -315,6 +350,10 @@ impl LifecycleCx<'_> {
             self.env.alarm(Alarm::StartedAlone { answered, seeds });
         } else if self.swim.table().live().is_empty() && self.misses_anybody() {
             self.env.alarm(Alarm::Alone { id: self.env.id });
+        }
+        if self.misses_anybody() {
+            // Otherwise the same seeds would keep it out after a restart.
+            self.swim().record_cluster(Vec::new());
         }
         self.env.stats.bootstraps += 1;
         self.replica.on_cluster_started();
@@ -329,12 +368,10 @@ impl LifecycleCx<'_> {
     /// `None` if this node has state, or all its seeds have answered.
     fn awaited_seeds(&self) -> Option<AwaitedSeeds> {
         let search = self.lifecycle.joins.search.as_ref().filter(|_| !self.has_state())?;
-        let awaited = AwaitedSeeds {
-            answered: search.plan.count_answered_seeds(),
-            missing: search.plan.missing_seeds(),
-            unresolved: self.lifecycle.joins.unresolved_seeds.max(search.unresolved.into()),
-            needs_majority: self.env.config.seed_majority,
-        };
+        let answers = search.plan.seed_answers(self.swim.me().addr);
+        let named = answers.map(|(addr, answer)| (self.swim.name_of_seed(addr), addr, answer));
+        let unresolved = self.lifecycle.joins.unresolved_seeds.max(search.unresolved.into());
+        let awaited = AwaitedSeeds::count(named, unresolved, self.env.config.seed_majority);
         (awaited.answered < awaited.seeds()).then_some(awaited)
     }
 
@@ -355,13 +392,13 @@ impl LifecycleCx<'_> {
     fn has_state(&self) -> bool {
         let search = self.lifecycle.joins.search.as_ref();
         search.is_some_and(|search| search.state == StoredState::Present)
-            || self.majority.has_returned(self.swim)
+            || self.majority.has_returned(self.swim) && !self.swim.has_only_run_alone()
     }
 
-    /// A cluster without keys has state too: a node stores its members once it is synced.
+    /// A cluster without keys has state too: a node stores its members once it is synced. Its own
+    /// services are no state of a cluster.
     fn stored_state(&self) -> StoredState {
-        let has_keys = !self.replica.store().vector().is_empty();
-        match has_keys || self.lifecycle.joins.remembers_members() {
+        match self.replica.has_shared_entries() || self.lifecycle.joins.remembers_members() {
             true => StoredState::Present,
             false => StoredState::Absent,
         }

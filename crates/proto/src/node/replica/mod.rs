@@ -63,6 +63,7 @@ use crate::anti_entropy::scheduler::SyncScheduler;
 use crate::base::clocks::HybridClock;
 use crate::base::hash::HashKey;
 use crate::base::id::NodeId;
+use crate::base::policy::SERVICES;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
 use crate::dissemination::event_parts::IncompleteEvents;
@@ -113,6 +114,8 @@ pub(crate) struct Replica {
     has_shadowed_change: bool,
     /// The entries that downloads have brought.
     downloaded: u64,
+    /// This process has fetched the entries of a member, or has found that it has them.
+    has_synced: bool,
     readers: Readers,
     pulling: Pulling,
     interests: Interests,
@@ -160,6 +163,7 @@ impl Replica {
             deletes: RecentDeletes::default(),
             has_shadowed_change: false,
             downloaded: 0,
+            has_synced: false,
             readers: Readers::default(),
             pulling: Pulling::new(),
             interests: Interests::default(),
@@ -296,6 +300,10 @@ impl Replica {
         entries.chain(vectors).filter_map(|(at, value)| Some((at, value?)))
     }
 
+    pub(crate) fn has_synced(&self) -> bool {
+        self.has_synced
+    }
+
     pub(crate) fn flip_bit(&mut self, keyspace: &str, key: &[u8]) -> bool {
         self.store.slot(keyspace, key).is_some_and(|slot| self.store.flip_bit(slot))
     }
@@ -326,6 +334,18 @@ impl Replica {
 }
 
 impl Replicated for Replica {
+    fn writers(&self) -> Vec<NodeId> {
+        self.store.vector().origins().collect()
+    }
+
+    fn has_entries(&self) -> bool {
+        self.store.counts().1 > 0
+    }
+
+    fn has_shared_entries(&self) -> bool {
+        self.store.counts().1 > self.store.held_entries(SERVICES)
+    }
+
     fn fingerprint(&self) -> u64 {
         self.wide_fingerprint() as u64
     }

@@ -45,6 +45,7 @@ impl ReplicaCx<'_> {
         self.replica.note_fingerprint(self.env.now.mono);
         if report.fingerprint() == self.replica.fingerprint() {
             self.replica.scheduler.on_equal(peer.id);
+            self.replica.has_synced = true;
             self.drop_long_backlog();
             return None;
         }
@@ -293,6 +294,7 @@ impl ReplicaCx<'_> {
     }
 
     fn end_comparison(&mut self, peer: Peer, outcome: ComparisonOutcome) {
+        self.replica.has_synced = true;
         let stats = &mut self.env.stats;
         stats.sketch_symbols += outcome.symbols;
         match outcome.found_by {
@@ -480,6 +482,7 @@ impl ReplicaCx<'_> {
     ) {
         let now = self.env.now.mono;
         let end = last.end.position();
+        self.replica.has_synced = true;
 
         match (download.purpose, download.coverage) {
             (SyncPurpose::Full, Coverage::Complete) => {

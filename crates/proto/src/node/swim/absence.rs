@@ -6,7 +6,6 @@ use crate::base::id::NodeId;
 use crate::detection::probe::{Consequence, Purpose, StreamUse};
 use crate::membership::record::Cause;
 use crate::node::swim::SwimCx;
-use crate::node::swim::strangers::Belongs;
 
 impl SwimCx<'_> {
     pub(crate) fn on_target_gone(&mut self, seq: u16, cause: Cause) {
@@ -44,7 +43,7 @@ impl SwimCx<'_> {
         let searches = is_harmless && probe.target != sender && !was_forgotten;
         self.on_target_gone(seq, Cause::Replaced);
         // The other node may be in a part of the cluster that this one has lost.
-        if searches && self.recognise(sender, from) == Belongs::Here {
+        if searches && self.may_sync_with(sender, from) {
             self.contact(sender, from);
         }
     }

@@ -204,7 +204,10 @@ impl SwimCx<'_> {
         match known {
             // The next start takes members on the disk as proof that it has their state too.
             true if !self.swim.synced => {}
-            true => self.env.journal.store_member(self.swim.table.facts(slot)),
+            true => {
+                self.env.journal.store_member(self.swim.table.facts(slot));
+                self.record_seed_at(self.swim.table.addr(slot));
+            }
             false => self.env.journal.delete_member(self.swim.table.id(slot)),
         }
     }

@@ -19,8 +19,9 @@
 //! | `sweep` | checks all members together on the small side of a cut |
 //! | `recontact` | contacts lost members |
 //! | `seeds` | keeps and contacts the seeds |
+//! | `former_seeds` | decides which seeds may lead to another cluster |
 //! | `silences` | feeds the view of how well this node is connected |
-//! | `strangers` | decides whether another node at a member's address belongs to this cluster |
+//! | `strangers` | decides whether an unknown node at a seed or a member's address belongs to this cluster |
 //! | `unreachable`, `streams` | finds members that advertise a wrong address, or whose streams are blocked |
 //! | `reaching` | asks members by the carrier and at the pace that `Reach` chooses |
 //! | `detector` | connects the heartbeat detectors, which can replace the judgement of probes |
@@ -44,6 +45,7 @@ mod detector;
 mod diagnosing;
 mod flapping;
 mod forgetting;
+pub(crate) mod former_seeds;
 mod indirect;
 mod installing;
 pub(crate) mod joiners;
@@ -167,6 +169,7 @@ pub(crate) struct Swim {
     forgetting: Forgetting,
     seeds: Vec<Seed>,
     seed_turn: SeedTurn,
+    former: former_seeds::FormerSeeds,
     joining: Joining,
     /// How many members that were removed from the table may still be asked to announce themselves
     /// in this probe period.
@@ -208,6 +211,8 @@ pub(crate) struct Joining {
     pub refused: Option<JoinFailure>,
     /// The first address and why it does not answer, if none does.
     pub no_answer: Option<(Option<SocketAddr>, JoinFailure)>,
+    /// A seed and why it has not admitted this node, if its data keeps it from starting a cluster.
+    pub kept_out: Option<(Option<SocketAddr>, JoinFailure)>,
     /// The member that has admitted this node, while it is asked for later arrivals.
     pub admitted_by: Option<NodeId>,
 }
@@ -216,6 +221,15 @@ pub(crate) struct Joining {
 pub(crate) trait Replicated: Updates {
     /// The fingerprint of all entries and events.
     fn fingerprint(&self) -> u64;
+
+    /// Whether there is any entry or tombstone.
+    fn has_entries(&self) -> bool;
+
+    /// The same without services, which belong to their members.
+    fn has_shared_entries(&self) -> bool;
+
+    /// The writers of the version vector.
+    fn writers(&self) -> Vec<NodeId>;
 }
 
 /// What membership reads of the roll.
@@ -278,6 +292,7 @@ impl Swim {
             forgetting: Forgetting::default(),
             seeds: Vec::new(),
             seed_turn: SeedTurn { next: 0, countdown: config.seed_every },
+            former: former_seeds::FormerSeeds::default(),
             unmet: roster::Unmet::default(),
             silence_feed: silences::SilenceFeed::default(),
             joining: Joining::default(),
@@ -366,7 +381,15 @@ impl Swim {
     pub(crate) fn not_synced_error(&self) -> CommandError {
         let no_seed = |(addr, reason)| CommandError::NoSeed { addr, reason };
         let refused = self.joining.refused.map(CommandError::NotAdmitted);
-        refused.or(self.joining.no_answer.map(no_seed)).unwrap_or(CommandError::NotSynced)
+        let kept_out = self.joining.kept_out.zip(self.protected_directory()).map(
+            |((addr, reason), directory)| CommandError::OtherCluster {
+                directory: directory.to_owned(),
+                addr,
+                reason,
+            },
+        );
+        let no_answer = self.joining.no_answer.map(no_seed);
+        refused.or(kept_out).or(no_answer).unwrap_or(CommandError::NotSynced)
     }
 
     /// The fingerprints of the member table and of the replicated state.

@@ -40,6 +40,10 @@ impl Unmet {
         self.members.values().any(|it| it.addr == facts.addr && it.name == facts.name)
     }
 
+    pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> {
+        self.members.values().map(|facts| facts.id)
+    }
+
     pub(super) fn nth(&self, place: usize) -> (NodeId, SocketAddr) {
         let facts = self.members.values().nth(place).expect("the place is below the length");
         (facts.id, facts.addr)
@@ -55,6 +59,9 @@ impl Swim {
     pub(crate) fn restore(&mut self, disk: &Recovered, live: Option<&Known>, now: Time) {
         let members = disk.members.iter().map(|it| (it.id.short(), it.clone())).collect();
         self.unmet = Unmet { since: now, members };
+        if self.unmet.len() > 0 {
+            self.silence_feed.isolation.on_members_remembered();
+        }
         if let Some(known) = live {
             self.table.insert_known(known.members(), now, &mut self.rng_probe);
         }
@@ -90,6 +97,17 @@ impl Swim {
         let failed = |&slot| (&**self.table.facts(slot), self.table.since(slot));
         let unmet = self.unmet.members.values().filter(|facts| !self.is_replaced(facts));
         self.table.lost().iter().map(failed).chain(unmet.map(|facts| (facts, self.unmet.since)))
+    }
+
+    /// The number of absent members that only disks name. A member that has been running for a while
+    /// would have named them, unless the cluster has forgotten them.
+    pub(super) fn remembered(&self, now: Now) -> usize {
+        let lost = self.table.lost().iter().filter(|&&slot| self.table.is_listed(slot));
+        let listed = lost.filter(|&&slot| self.table.incarnation(slot) == 0).count();
+        match self.unmet.len() == 0 || self.has_settled_peer(now) {
+            true => listed,
+            false => listed + self.absent().count() - self.table.lost().len(),
+        }
     }
 
     /// The member that has, or had, this writer id.
@@ -151,6 +169,7 @@ impl SwimCx<'_> {
         for slot in [self.swim.table.live(), self.swim.table.lost()].concat() {
             self.persist_member(slot, true);
         }
+        self.record_seeds();
     }
 
     /// Lists the members that only the disk knows as failed. Then operators see them, and members

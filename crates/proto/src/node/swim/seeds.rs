@@ -7,13 +7,14 @@ use crate::base::id::NodeId;
 use crate::base::time::Time;
 use crate::io::{CommandError, Reply};
 use crate::limits::SEEDS_MAX;
+use crate::node::env::Phase;
 use crate::node::swim::{Swim, SwimCx};
 
 #[derive(Clone, Debug)]
 pub(super) struct Seed {
     pub addr: SocketAddr,
     /// The node that last answered at this address.
-    id: Option<NodeId>,
+    pub id: Option<NodeId>,
     /// When that node was last a live member.
     live_at: Option<Time>,
 }
@@ -55,7 +56,17 @@ impl SwimCx<'_> {
             return Err(CommandError::Full { what: "seeds", max: SEEDS_MAX });
         }
         let known = |addr| self.swim.seeds.iter().find(|seed| seed.addr == addr).cloned();
+        let new = Vec::from_iter(addrs.iter().copied().filter(|&addr| known(addr).is_none()));
         self.swim.seeds = addrs.into_iter().map(|it| known(it).unwrap_or(Seed::new(it))).collect();
+        self.record_seeds();
+
+        // The caller joins the others at once. These would wait for their turn.
+        if self.env.phase == Phase::Running && self.swim.synced {
+            let untrusted = new.into_iter().filter(|&addr| !self.trusts_seed(addr));
+            for addr in Vec::from_iter(untrusted.take(CONTACTS_AT_ONCE)) {
+                self.contact(NodeId::default(), addr);
+            }
+        }
         Ok(Reply::Done)
     }
 
@@ -117,9 +128,11 @@ impl SwimCx<'_> {
         for seed in self.swim.seeds.iter_mut().filter(|s| s.addr == addr) {
             seed.id = Some(id);
         }
+        self.record_seed_at(addr);
     }
 }
 
 /// For so long after the loss of a seed, about so many members contact it in each probe period.
 const LOSS_WATCHED: Duration = Duration::from_secs(60);
 const LOSS_CONTACTS: usize = 3;
+const CONTACTS_AT_ONCE: usize = 8;

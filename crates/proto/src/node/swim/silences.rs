@@ -1,4 +1,5 @@
-//! Tells [`Silences`] what changes in the member table, and reads this node's connectivity from it.
+//! Tells [`Silences`] and [`Isolation`] what changes in the member table, and reads from them how
+//! well this node is connected.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -6,6 +7,7 @@ use std::time::Duration;
 
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::detection::connection::{ConnectionState, Isolation, Surroundings};
 use crate::detection::connectivity::{
     Connectedness, Connectivity, CutSigns, LivePeer, Silenced, Silences,
 };
@@ -18,6 +20,7 @@ use crate::node::swim::{Swim, SwimCx};
 #[derive(Debug, Default)]
 pub(super) struct SilenceFeed {
     silences: Silences,
+    pub isolation: Isolation,
     /// The index of the table that `silences` reflects.
     index: u64,
     /// The lost members whose port is closed. Their evidence may lack that, or be dropped.
@@ -44,6 +47,13 @@ impl SwimCx<'_> {
             self.swim.silence_feed.silences.dismiss(self.env.now.mono);
         }
     }
+
+    pub(super) fn review_start(&mut self) {
+        if self.swim.synced && self.swim.silence_feed.isolation.awaits_confirmation() {
+            let around = self.swim.surroundings(self.env);
+            self.swim.silence_feed.isolation.review_start(around);
+        }
+    }
 }
 
 impl Swim {
@@ -56,6 +66,35 @@ impl Swim {
 
     pub(super) fn on_any_answer(&mut self, now: Time) {
         self.silence_feed.silences.on_answer(now);
+        self.silence_feed.isolation.on_answer(now);
+    }
+
+    pub(crate) fn on_state_synced(&mut self) {
+        self.silence_feed.isolation.on_sync();
+    }
+
+    pub(crate) fn on_witness(&mut self, asked_at: Time, now: Time) {
+        self.silence_feed.isolation.on_witness(asked_at, self.table.size(), now);
+    }
+
+    /// As of the last [`Swim::follow_silences`]. O(1) while all is calm.
+    pub(crate) fn connection(&self, env: &Env) -> ConnectionState {
+        match self.synced {
+            true => self.silence_feed.isolation.state(self.surroundings(env)),
+            false => ConnectionState::Joining,
+        }
+    }
+
+    fn surroundings(&self, env: &Env) -> Surroundings {
+        let (now, live) = (env.now.mono, self.table.size());
+        let SilenceFeed { silences, isolation, .. } = &self.silence_feed;
+        let suspicion = suspicion_min(&env.config, live);
+        Surroundings {
+            now,
+            live,
+            remembered: if isolation.awaits_confirmation() { self.remembered(env.now) } else { 0 },
+            unanswered_since: silences.isolated_since(&self.peers(env), now, suspicion),
+        }
     }
 
     /// No accuser tells of this if a sweep gives up the member, or if only the disk has named it.
@@ -102,6 +141,11 @@ impl Swim {
             };
         }
 
+        let suspicion = suspicion_min(&env.config, self.table.size());
+        self.silence_feed.silences.connectivity(&self.peers(env), env.now.mono, suspicion)
+    }
+
+    fn peers(&self, env: &Env) -> impl Iterator<Item = LivePeer> + Clone {
         let peer = |slot| LivePeer {
             id: self.table.id(slot),
             last_heard: self.table.last_heard(slot),
@@ -111,10 +155,7 @@ impl Swim {
         let is_peer = |&slot: &Slot| slot != ME && self.table.is_live(slot);
         let others = self.table.live().iter().copied().filter(|&slot| slot != self.sender);
         let peers = [self.sender].into_iter().filter(is_peer).chain(others);
-        let peers = peers.filter(|&slot| !self.has_refused(slot, env)).map(peer);
-
-        let suspicion = suspicion_min(&env.config, self.table.size());
-        self.silence_feed.silences.connectivity(&peers, env.now.mono, suspicion)
+        peers.filter(|&slot| !self.has_refused(slot, env)).map(peer)
     }
 
     pub(crate) fn has_closed_port(&self, member: NodeId) -> bool {
@@ -129,7 +170,7 @@ impl Swim {
     fn review_silences(&mut self, env: &Env) {
         let now = env.now.mono;
         let index = std::mem::replace(&mut self.silence_feed.index, self.table.index());
-        for slot in self.table.changed_since(index) {
+        for slot in Vec::from_iter(self.table.changed_since(index)) {
             let is_lost = self.table.in_use(slot) && self.table.is_lost(slot);
             let lost = is_lost.then(|| self.table.id(slot));
             let feed = &self.silence_feed;
@@ -146,12 +187,31 @@ impl Swim {
                     Some((member, None)) => closed.extend([(slot, member)]),
                     None => {}
                 }
+                self.note_failure(slot, lost, env);
             }
             if is_lost && self.table.is_forgotten(slot) {
                 self.silence_feed.silences.unlist(slot);
+                self.silence_feed.isolation.failures().unlist(slot);
             }
         }
         self.silence_feed.silences.count(self.table.size(), now);
+        self.silence_feed.isolation.failures().count(self.table.size(), now);
+    }
+
+    fn note_failure(&mut self, slot: Slot, lost: Option<NodeId>, env: &Env) {
+        self.silence_feed.isolation.failures().remove(slot);
+        // Only a disk gives the incarnation 0. Those members count as remembered.
+        let Some(member) = lost.filter(|_| self.table.incarnation(slot) > 0) else { return };
+
+        let (now, last_heard) = (env.now.mono, self.table.last_heard(slot));
+        let age = self.gone_for(slot, now);
+        let how = match last_heard {
+            None if self.is_reported(slot, env) => Silenced::Reported { age },
+            _ if self.silence_feed.closed.contains_key(&slot) => Silenced::Closed { last_heard },
+            _ => Silenced::Witnessed { last_heard },
+        };
+        let suspicion = suspicion_min(&env.config, self.table.size());
+        self.silence_feed.isolation.on_loss((slot, member), how, now, suspicion);
     }
 
     fn has_refused(&self, slot: Slot, env: &Env) -> bool {
@@ -171,16 +231,16 @@ impl Swim {
             return None;
         }
 
-        // Only a disk gives the incarnation 0, and only a peer an age beyond that of the record.
-        let age = self.gone_for(slot, env.now.mono);
-        let is_reported = self.table.incarnation(slot) == 0
-            || age > env.now.mono.since(self.table.since(slot))
-            || self.judge.case(slot).is_some_and(|case| case.outcome() == "reported");
-        let last_heard = self.table.last_heard(slot);
-        Some(if is_reported {
-            Silenced::Reported { age }
-        } else {
-            Silenced::Witnessed { last_heard }
+        Some(match self.is_reported(slot, env) {
+            true => Silenced::Reported { age: self.gone_for(slot, env.now.mono) },
+            false => Silenced::Witnessed { last_heard: self.table.last_heard(slot) },
         })
+    }
+
+    fn is_reported(&self, slot: Slot, env: &Env) -> bool {
+        // Only a disk gives the incarnation 0, and only a peer an age beyond that of the record.
+        self.table.incarnation(slot) == 0
+            || self.gone_for(slot, env.now.mono) > env.now.mono.since(self.table.since(slot))
+            || self.judge.case(slot).is_some_and(|case| case.outcome() == "reported")
     }
 }

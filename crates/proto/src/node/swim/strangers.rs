@@ -1,17 +1,21 @@
-//! Decides whether an unknown node at the address of a lost member belongs to this cluster.
-//! Addresses are reused, and two clusters may have the same name and keys. So this node reads the
-//! other's members first, without applying them.
+//! Decides whether an unknown node belongs to this cluster, if it runs at a new seed or at the address
+//! of a lost member. Addresses are reused, hosts are moved, and two clusters may have the same name
+//! and keys. So this node reads the other's members first, without applying them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use crate::anti_entropy::digest::MemberDigest;
 use crate::base::id::NodeId;
 use crate::base::time::Time;
+use crate::base::writer::member_of;
 use crate::flow::SYNC_TIMEOUT;
 use crate::io::Alarm;
 use crate::membership::facts::Facts;
+use crate::membership::introduction::{Contents, Introduction, REMEMBERED_MAX};
 use crate::membership::record::Record;
+use crate::node::env::guard::Guard;
 use crate::node::env::requests::PendingRequest;
 use crate::node::env::requests::RequestKind;
 use crate::node::swim::{Swim, SwimCx};
@@ -19,19 +23,22 @@ use crate::wire::codec::DecodeError;
 use crate::wire::frame::{Frames, kind};
 
 /// Which cluster a node belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Belongs {
     Here,
-    Elsewhere,
+    /// With the record of the node.
+    Elsewhere(Arc<Facts>),
+    /// It is still joining, and has no data.
+    Nowhere,
     /// It has not shown its members yet.
     Unknown,
 }
 
-/// The nodes that have answered in place of a member, by address.
+/// The nodes that have answered at a new seed or in place of a member, by address.
 #[derive(Debug, Default)]
 pub(crate) struct Occupants(BTreeMap<SocketAddr, Occupant>);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Occupant {
     id: NodeId,
     belongs: Belongs,
@@ -39,12 +46,14 @@ struct Occupant {
     ask_at: Time,
 }
 
-impl Occupants {
-    fn get(&self, id: NodeId, addr: SocketAddr) -> Occupant {
-        let known = self.0.get(&addr).copied().filter(|it| it.id == id);
-        known.unwrap_or(Occupant { id, belongs: Belongs::Unknown, ask_at: Time::ZERO })
-    }
+/// What an unknown node has shown of itself.
+struct Shown {
+    own: Arc<Facts>,
+    members: Vec<Arc<Facts>>,
+    introduction: Introduction,
+}
 
+impl Occupants {
     fn set(&mut self, addr: SocketAddr, occupant: Occupant) {
         if self.0.len() >= OCCUPANTS_MAX && !self.0.contains_key(&addr) {
             self.0.pop_first();
@@ -57,6 +66,12 @@ impl Swim {
     /// The node at this address, if it was found to belong to this cluster.
     pub(crate) fn recognised_at(&self, addr: SocketAddr) -> Option<NodeId> {
         self.occupants.0.get(&addr).filter(|it| it.belongs == Belongs::Here).map(|it| it.id)
+    }
+
+    /// A seed at which another cluster has answered last.
+    pub(crate) fn stranger_among_seeds(&self) -> Option<SocketAddr> {
+        let is_stranger = |it: &Occupant| it.belongs.is_elsewhere() && !self.knows(it.id);
+        self.seeds().find(|addr| self.occupants.0.get(addr).is_some_and(is_stranger))
     }
 
     /// Whether this identity is or was a member.
@@ -78,55 +93,148 @@ impl Swim {
         self.table.each_named(&facts.name, |slot| found |= self.table.addr(slot) == facts.addr);
         found
     }
+
+    fn is_seed(&self, addr: SocketAddr) -> bool {
+        self.seeds().any(|seed| seed == addr)
+    }
+}
+
+impl Belongs {
+    fn is_elsewhere(&self) -> bool {
+        matches!(self, Belongs::Elsewhere(_))
+    }
 }
 
 impl SwimCx<'_> {
-    /// Which cluster the node at a member's address belongs to. Requests its members if necessary.
+    /// Whether to sync with the node that has answered at this address. If that is not known yet, a
+    /// contact follows once it is.
+    pub(crate) fn may_sync_with(&mut self, id: NodeId, addr: SocketAddr) -> bool {
+        self.swim.is_seed(addr) && self.trusts_seed(addr)
+            || self.recognise(id, addr) == Belongs::Here
+    }
+
+    /// Which cluster the node at this address belongs to. Requests its members if necessary.
     pub(crate) fn recognise(&mut self, id: NodeId, addr: SocketAddr) -> Belongs {
-        let (mut occupant, now) = (self.swim.occupants.get(id, addr), self.env.now.mono);
-        if self.swim.knows(id) || self.swim.seeds.iter().any(|seed| seed.addr == addr) {
+        let (mut occupant, now) = (self.occupant(id, addr), self.env.now.mono);
+        if self.swim.knows(id) {
             occupant.belongs = Belongs::Here;
         } else if occupant.belongs != Belongs::Here && occupant.ask_at <= now {
             occupant.ask_at = now + self.env.config.probe_period;
             let start = self.env.begin();
             MemberDigest { cursor: 0, fingerprints: vec![0] }.put(&mut self.env.out.bytes);
-            let asked = PendingRequest { ask: RequestKind::Occupant, peer: Some(id), addr };
+            let asked = PendingRequest { ask: RequestKind::Occupant, peer: None, addr };
             self.gossip().ask(start, asked, SYNC_TIMEOUT);
+        } else if let Belongs::Elsewhere(facts) = &occupant.belongs
+            && self.swim.is_seed(addr)
+        {
+            self.env.alarm(Alarm::Stranger { name: facts.name.to_string(), addr });
         }
+
+        let belongs = occupant.belongs.clone();
         self.swim.occupants.set(addr, occupant);
-        occupant.belongs
+        belongs
     }
 
-    /// A node belongs here if it shares a member with this one, or if all its members are ours that
-    /// have restarted without their disks.
+    /// Ends the first page of members for a node that is not joining.
+    pub(crate) fn introduce(&self, out: &mut Vec<u8>) {
+        let has_data = self.state.has_shared_entries();
+        let contents = match (self.swim.synced, self.state.has_entries()) {
+            _ if has_data && self.env.config.durable => Contents::Stored,
+            (true, false) => Contents::Nothing,
+            (false, _) if !has_data && self.swim.has_only_run_alone() => Contents::Unknown,
+            _ => Contents::Running,
+        };
+        let remembered = self.swim.unmet.ids().take(REMEMBERED_MAX).collect();
+        Introduction { contents, remembered }.put(out);
+    }
+
     pub(crate) fn on_occupant_members(
         &mut self,
         id: NodeId,
         addr: SocketAddr,
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        let mut members = Vec::new();
-        for frame in Frames::new(body) {
-            if let (kind::MEMBER, body) = frame? {
-                members.push(self.swim.facts.decode(Record::decode(body)?.facts)?);
+        let belongs = self.judge_occupant(&self.read_shown(id, body)?, addr);
+        let periods = match &belongs {
+            Belongs::Elsewhere(facts) => {
+                self.env.alarm(Alarm::Stranger { name: facts.name.to_string(), addr });
+                ASKED_EVERY * self.swim.table.size() as u32
             }
-        }
-        let own = members.iter().find(|facts| facts.id == id);
-        let name = own.ok_or(DecodeError::Truncated("member page"))?.name.to_string();
-        // A stranger stays one when it loses its other members.
-        let restarted = self.swim.occupants.get(id, addr).belongs != Belongs::Elsewhere
-            && members.iter().all(|facts| self.swim.knows_namesake(facts));
-        let is_ours = restarted || members.iter().any(|facts| self.swim.knows_node(facts));
-        let belongs = if is_ours { Belongs::Here } else { Belongs::Elsewhere };
-        let periods = ASKED_EVERY * self.swim.table.size() as u32;
+            Belongs::Here if self.swim.synced => {
+                self.contact(id, addr);
+                1
+            }
+            Belongs::Here | Belongs::Nowhere | Belongs::Unknown => 1,
+        };
+
         let ask_at = self.env.now.mono + self.env.config.probe_period * periods;
         self.swim.occupants.set(addr, Occupant { id, belongs, ask_at });
-        if !is_ours {
-            self.env.alarm(Alarm::Stranger { name, addr });
-        } else if self.swim.synced {
-            self.contact(id, addr);
-        }
         Ok(())
+    }
+
+    fn judge_occupant(&self, shown: &Shown, addr: SocketAddr) -> Belongs {
+        let (Shown { own, members, introduction }, swim) = (shown, &*self.swim);
+
+        // 1. The two remember a common member. This node may know it only by its writes.
+        let writers = self.state.writers().into_iter();
+        let authors = BTreeSet::from_iter(writers.flat_map(|it| [it.short(), member_of(it)]));
+        let mut ids = members.iter().map(|it| it.id).chain(introduction.remembered.iter().copied());
+        let is_known = members.iter().any(|facts| swim.knows_node(facts))
+            || ids.any(|id| swim.knows(id) || authors.contains(&id.short()));
+
+        // 2. One authority vouches for both.
+        let is_certified = || {
+            let accepts = |guard: &Guard| guard.flaw_of(own, self.env.now.wall_ms).is_none();
+            swim.is_seed(addr) && self.env.guard.as_deref().is_some_and(accepts)
+        };
+
+        // 3. All its members are ours that have restarted without their disks. A stranger stays one
+        // when it loses its other members.
+        let has_restarted = || {
+            introduction.contents != Contents::Stored
+                && !self.occupant(own.id, addr).belongs.is_elsewhere()
+                && members.iter().all(|facts| swim.knows_namesake(facts))
+        };
+        if is_known || is_certified() || has_restarted() {
+            return Belongs::Here;
+        }
+
+        // 4. The operator has named it, and there is nothing to mix up.
+        match introduction.contents {
+            Contents::Nothing if swim.is_seed(addr) => Belongs::Here,
+            Contents::Unknown if swim.is_seed(addr) => Belongs::Nowhere,
+            _ => Belongs::Elsewhere(Arc::clone(own)),
+        }
+    }
+
+    fn read_shown(&self, id: NodeId, body: &[u8]) -> Result<Shown, DecodeError> {
+        let mut members = Vec::new();
+        // Release 0.9 sends none.
+        let mut introduction = Introduction { contents: Contents::Running, remembered: Vec::new() };
+        for frame in Frames::new(body) {
+            match frame? {
+                (kind::MEMBER, body) => {
+                    members.push(self.swim.facts.decode(Record::decode(body)?.facts)?);
+                }
+                (kind::INTRODUCTION, body) => introduction = Introduction::decode(body)?,
+                _ => {}
+            }
+        }
+
+        let own = members.iter().find(|facts| facts.id == id).cloned();
+        Ok(Shown { own: own.ok_or(DecodeError::Truncated("member page"))?, members, introduction })
+    }
+
+    fn occupant(&self, id: NodeId, addr: SocketAddr) -> Occupant {
+        match self.swim.occupants.0.get(&addr).cloned() {
+            Some(known) if known.id == id => known,
+            // A load balancer leads to another member each time, so none would ever be judged.
+            Some(known) if self.swim.is_seed(addr) => {
+                let soon = self.env.now.mono + self.env.config.probe_period;
+                Occupant { id, ask_at: known.ask_at.min(soon), ..known }
+            }
+            _ => Occupant { id, belongs: Belongs::Unknown, ask_at: Time::ZERO },
+        }
     }
 }
 

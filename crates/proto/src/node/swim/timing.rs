@@ -16,6 +16,7 @@ impl SwimCx<'_> {
             self.swim.next_contact = now + self.env.config.probe_period;
             self.swim.announcement_requests = RECALLS_MAX;
             self.dismiss_agreed_losses();
+            self.review_start();
             self.recontact_lost();
             self.recontact_unmet();
             self.recontact_forgotten();
@@ -34,6 +35,7 @@ impl SwimCx<'_> {
 
     /// A node that is alone has yet to find its cluster, and may own nothing until then.
     pub(crate) fn on_search_begun(&mut self) {
+        self.store_history();
         if self.swim.table.live().is_empty() {
             self.swim.synced = false;
             self.swim.notices.push(MemberNotice::OwnStanding);

@@ -425,10 +425,11 @@ rows! {
         remedy: "upgrade that node",
     }
     STRANGER = "stranger", Warning, SeenByAll, Own, Nodes {
-        title: "another cluster has the address of a lost member",
+        title: "another cluster runs at a seed or at the address of a lost member",
         cost: "if that node is refused, clients see neither its services nor its writes",
-        remedy: "give each cluster its own `cluster`, and `force-leave` the lost member. If the \
-            two should be one cluster, `tidings join` that address",
+        remedy: "correct `join`, or `force-leave` the lost member. To move this agent to that \
+            cluster, stop it and empty its data directory. To merge the two with all their data, \
+            `tidings join` that address",
     }
     FLAPPING = "flapping", Warning, SeenByAll, Own, Nodes {
         title: "a member keeps failing and returning",

@@ -25,11 +25,14 @@ impl ClusterSearch {
         self.on_answer(addr, LastAnswer::Nothing);
     }
 
-    /// The address has turned out to lead to this node.
+    /// The address has led back to this node. A load balancer may lead to a member the next time.
     pub(crate) fn on_own_address(&mut self, addr: SocketAddr) {
-        if self.origin_of(addr) == ContactOrigin::Seed {
-            self.is_seed = true;
-            self.contacts.retain(|contact| contact.addr != addr);
+        self.on_answer(addr, LastAnswer::Failure(JoinFailure::NoAddress));
+        if let Some(seed) = self.contact(addr).filter(|it| it.origin == ContactOrigin::Seed)
+            && seed.own_answers < OWN_ANSWERS_MAX
+        {
+            seed.own_answers += 1;
+            (seed.answer, seed.request) = (LastAnswer::Nothing, RequestStage::Due);
         }
     }
 
@@ -153,4 +156,7 @@ impl ClusterSearch {
     }
 }
 
+/// So often a seed is asked again at once, before this node takes it for itself. A balancer that
+/// chooses at random between this node and one member misleads it once in 100,000 starts.
+const OWN_ANSWERS_MAX: u32 = 16;
 const TRANSFER_MAX: Duration = Duration::from_secs(60);

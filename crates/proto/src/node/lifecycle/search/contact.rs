@@ -23,9 +23,11 @@ pub(super) struct SearchContact {
     pub wanted: WantedAnswer,
     pub lists_asked: u32,
     pub has_timed_out: bool,
+    /// How often this node has answered there itself.
+    pub own_answers: u32,
 }
 
-/// A seed may lead to any cluster, but another address only to this node's own.
+/// A seed may lead to an empty cluster or to a restored one, but another address only to this node's own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ContactOrigin {
     Seed,
@@ -97,6 +99,7 @@ impl SearchContact {
             wanted: WantedAnswer::Status,
             lists_asked: 0,
             has_timed_out: false,
+            own_answers: 0,
         }
     }
 
@@ -129,6 +132,10 @@ impl SearchContact {
             LastAnswer::Failure(reason) => Some(reason),
             LastAnswer::Nothing | LastAnswer::Offer(_) | LastAnswer::Member(_) => None,
         }
+    }
+
+    pub(super) fn leads_back(&self) -> bool {
+        self.origin == ContactOrigin::Seed && self.failure() == Some(JoinFailure::NoAddress)
     }
 
     pub(super) fn is_synced(&self) -> bool {
@@ -176,7 +183,7 @@ impl SearchContact {
             (LastAnswer::Nothing, Weight::Required) => true,
             (LastAnswer::Failure(reason), Weight::Required) => match reason {
                 JoinFailure::Refused => !has_waited(STARTING),
-                JoinFailure::Timeout => !has_waited(SILENCE),
+                JoinFailure::Timeout | JoinFailure::Undecided => !has_waited(SILENCE),
                 JoinFailure::Broken => waited < SILENCE,
                 JoinFailure::Foreign | JoinFailure::NoAddress | JoinFailure::Unresolved => false,
                 // A node with state counts these instead (`ClusterSearch::rejected`).

@@ -30,6 +30,7 @@ use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::io::JoinFailure;
+use crate::node::lifecycle::awaited_seeds::SeedAnswer;
 pub(crate) use contact::{ContactOrigin, PeerState, StoredState};
 use contact::{LastAnswer, MemberAdmission, RequestStage, SearchContact, Weight};
 use patience::Patience;
@@ -161,7 +162,12 @@ impl ClusterSearch {
 /// Questions, which change nothing.
 impl ClusterSearch {
     pub(crate) fn is_seed(&self) -> bool {
-        self.is_seed
+        self.is_seed || self.has_own_seeds()
+    }
+
+    /// Whether some seeds have only led back to this node. They may be load balancers.
+    pub(crate) fn has_own_seeds(&self) -> bool {
+        self.contacts.iter().any(SearchContact::leads_back)
     }
 
     pub(crate) fn has_list(&self) -> bool {
@@ -169,7 +175,7 @@ impl ClusterSearch {
     }
 
     pub(crate) fn has_addresses(&self) -> bool {
-        !self.contacts.is_empty() || !self.roster.is_empty()
+        !self.contacts.iter().all(SearchContact::leads_back) || !self.roster.is_empty()
     }
 
     pub(crate) fn origin_of(&self, addr: SocketAddr) -> ContactOrigin {
@@ -198,17 +204,14 @@ impl ClusterSearch {
         self.contacts.iter().any(|contact| contact.addr == addr && is_slow(contact))
     }
 
-    /// The number of seeds that have answered or are this node. A node that answers at several
-    /// addresses counts once.
-    pub(crate) fn count_answered_seeds(&self) -> usize {
-        let met = BTreeSet::from_iter(self.seeds().filter_map(SearchContact::member));
-        met.len() + usize::from(self.is_seed)
-    }
-
-    /// The seeds at which no member has answered, each with the reason once a request has failed.
-    pub(crate) fn missing_seeds(&self) -> Vec<(SocketAddr, Option<JoinFailure>)> {
-        let missing = self.seeds().filter(|seed| seed.member().is_none());
-        missing.map(|seed| (seed.addr, seed.failure())).collect()
+    /// Who has answered at each seed. `own` is the address of this node.
+    pub(super) fn seed_answers(
+        &self,
+        own: SocketAddr,
+    ) -> impl Iterator<Item = (SocketAddr, SeedAnswer)> {
+        let member = |seed: &SearchContact| seed.member().or(seed.leads_back().then_some(self.me));
+        let others = self.seeds().map(move |seed| (seed.addr, member(seed).ok_or(seed.failure())));
+        self.is_seed.then_some((own, Ok(self.me))).into_iter().chain(others)
     }
 
     pub(crate) fn skips(&self, member: NodeId) -> bool {
@@ -244,7 +247,8 @@ impl ClusterSearch {
     }
 
     pub(crate) fn first_failure(&self) -> Option<(SocketAddr, JoinFailure)> {
-        self.contacts.iter().find_map(|contact| Some((contact.addr, contact.failure()?)))
+        let mut others = self.contacts.iter().filter(|contact| !contact.leads_back());
+        others.find_map(|contact| Some((contact.addr, contact.failure()?)))
     }
 
     /// Whether this node has asked all that it has to ask, and none of them is synced.

@@ -87,7 +87,13 @@ impl ClusterSearch {
     fn wanted_first(&self, addr: SocketAddr) -> WantedAnswer {
         let is_single = self.contacts.iter().all(|it| it.request != RequestStage::Pending);
         let is_slow_seed = is_single && !self.has_list && self.is_patient_with(addr);
-        if !self.has_asked || is_slow_seed { WantedAnswer::List } else { WantedAnswer::Status }
+        // A balancer that takes turns would lead each request for the list back to this node.
+        let is_balancer =
+            !self.has_list && self.contacts.iter().any(|it| it.addr == addr && it.own_answers > 0);
+        match !self.has_asked || is_slow_seed || is_balancer {
+            true => WantedAnswer::List,
+            false => WantedAnswer::Status,
+        }
     }
 
     fn ask(&mut self, addr: SocketAddr, wanted: WantedAnswer, now: Time) -> SearchStep {
