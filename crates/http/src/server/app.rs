@@ -2,10 +2,8 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll, Waker};
 
 use tidings::Node;
 use tidings::services::Catalog;
@@ -276,13 +274,6 @@ impl App {
         }
         let rights = Arc::clone(caller.rights());
         writers.showing(move |name| rights.may_read(Resource::Node, name))
-    }
-
-    /// Whether the node has the data of its cluster. This is cheap, but can be false for a moment
-    /// after the node has joined.
-    pub(crate) fn has_joined(&self) -> bool {
-        let joined = pin!(self.node.joined()).poll(&mut Context::from_waker(Waker::noop()));
-        matches!(joined, Poll::Ready(Ok(())))
     }
 
     /// Whether this agent knows a Raft log, is a voter, or has strong prefixes.

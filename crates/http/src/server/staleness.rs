@@ -1,4 +1,4 @@
-//! The age of the copy that answers, and the parameters `consistent` and `max_stale` that limit it.
+//! The age of the copy that answers, and the parameter `max_stale` that limits it.
 
 use std::time::Duration;
 
@@ -44,20 +44,6 @@ pub(crate) fn headers(app: &App, index: u64) -> HeaderMap {
         blocking::mark_as_last_known(&mut headers, age);
     }
     headers
-}
-
-/// Refuses `consistent` while this agent is cut off. Call it after a wait, in which a cut may begin.
-///
-/// A connected agent accepts it, because some clients always send it, such as Traefik for keys.
-/// `X-Consul-Effective-Consistency` then says that the answer is not consistent.
-pub(crate) fn check_consistent(app: &App, query: &Query) -> Result<(), ApiError> {
-    if query.has("consistent") && age(app).is_some() {
-        return Err(ApiError::internal(
-            "this agent may be isolated from most members, so it refuses ?consistent: ask another \
-             agent, or if they are gone, run `tidings force-leave --failed`",
-        ));
-    }
-    Ok(())
 }
 
 /// As in Consul, 0 is no limit.

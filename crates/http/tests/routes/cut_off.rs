@@ -15,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 #[test]
 fn a_proxy_keeps_its_backends_from_the_first_suspicion_to_the_last_return() {
     for side in [&["n0"][..], &["n0", "n4"]] {
-        let agents = cluster(5, &[]);
+        let agents = cluster_around(3);
         let proxy = &agents[0];
         let keeps_backends = |seconds: u32| {
             for _ in 0..seconds * 5 {
@@ -127,8 +127,8 @@ fn vanished_hosts_are_dead_at_once_beside_most_seeds() {
     [1, 2, 3, 4].into_iter().for_each(|number| agents[number].pause());
     expect_dead_with_the_verdicts(&agents[5], 5 * SECOND); // many failed probes slow the next one
 
-    // It is its own sole seed, so it cannot know on which side it is.
-    assert_eq!(backends(&agents[0], "passing"), ["n1", "n2"]);
+    // The sole seed has the same evidence as the members that it hears.
+    expect_dead_with_the_verdicts(&agents[0], 5 * SECOND);
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn only_instances_that_passed_when_the_cut_began_return_and_only_if_there_is_no_
 #[test]
 fn last_known_instances_say_so_and_end_after_ten_minutes_unless_the_agent_is_isolated() {
     for (stable, status_later) in [(&["n0"][..], 200), (&["n0", "n4"], 500)] {
-        let agents = cluster(5, &[]);
+        let agents = cluster_around(3);
         let proxy = &agents[0];
         proxy.network().partition(stable.iter().copied());
         sleep(590 * SECOND);
@@ -266,7 +266,7 @@ fn vanished_hosts_are_dead_at_once_beside_a_leader() {
 fn the_dead_do_not_return_after_a_survivor_has_served_alone() {
     for ending in ["deregister/web", "maintenance/web?enable=true"] {
         for (served, expected) in [(20, &["n1", "n2"][..]), (70, &[])] {
-            let agents = cluster(5, &[]);
+            let agents = cluster_around(3);
             let (proxy, survivor) = (&agents[0], &agents[4]);
             offer(survivor, "replica");
             agents[1..4].iter().for_each(Agent::pause);
@@ -361,8 +361,25 @@ fn cluster(members: usize, flags: &[&str]) -> Vec<Agent> {
     agents
 }
 
+/// The same with five members, whose seed has this number.
+fn cluster_around(seed: usize) -> Vec<Agent> {
+    let first = start_at(seed, seed, &[]);
+    let others = (0..5).filter(|number| *number != seed);
+    let mut agents = Vec::from_iter(others.map(|number| start_at(seed, number, &[])));
+    agents.insert(seed, first);
+    offer(&agents[1], "primary");
+    offer(&agents[2], "replica");
+    sleep(10 * SECOND);
+    agents
+}
+
 fn start(number: usize, flags: &[&str]) -> Agent {
-    let flags = [&["--profile", "lan", "--join", "n0:7946"], flags].concat();
+    start_at(0, number, flags)
+}
+
+fn start_at(seed: usize, number: usize, flags: &[&str]) -> Agent {
+    let seed = format!("n{seed}:7946");
+    let flags = [&["--profile", "lan", "--join", &seed], flags].concat();
     let agent = Agent::start(&format!("n{number}"), &flags);
     agent.wait_until_ready();
     agent

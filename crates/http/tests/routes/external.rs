@@ -160,6 +160,8 @@ fn only_the_larger_side_of_a_cut_cleans_up_or_removes_a_member() {
 #[test]
 fn the_cleanup_after_a_failed_member_needs_rights_and_reveals_no_name() {
     let first = Agent::start_with_acl("a", "deny", &[]);
+    // One of two members would be isolated, and refuse the cleanup.
+    let _second = Agent::start_with_acl("b", "deny", &["--join", &first.gossip]);
     let mut lost = Agent::start_with_acl("c", "allow", &["--join", &first.gossip]);
     for name in ["web", "db"] {
         put(&lost, "agent/service/register", &json!({ "Name": name, "Check": { "TTL": "1h" } }));

@@ -110,6 +110,10 @@ fn problem(agent: &Agent, name: &str) -> Option<String> {
 #[test]
 fn another_site_cleans_up_after_a_failed_member_but_cannot_remove_it() {
     let mut sites = Sites::start(Site::default(), WRITABLE);
+    // One of two members would be isolated, and refuse the cleanup.
+    let third = Agent::start("w2", &["--datacenter", "west", "--join", &sites.west_gateway.gossip]);
+    third.wait_until_ready();
+    sleep(Duration::from_secs(2));
     sites.west.kill();
     eventually("it has failed", || sites.west_gateway.sees("w", "failed").then_some(()));
 

@@ -108,7 +108,7 @@ fn a_joining_agent_refuses_every_route_that_speaks_for_the_cluster() {
     walk(
         || vec![start("a", "absent:7946")],
         |route, agent| {
-            let answer = route.ask(agent, "");
+            let answer = route.ask(agent, if route.is_in(AGREEMENT) { "?timeout=1ms" } else { "" });
             match route {
                 _ if route.is_in(LOCAL) => expect(answer, is_let_in),
                 _ if route.is_in(STREAM) => expect(answer, |it, text| it == 200 && text.is_empty()),

@@ -30,11 +30,16 @@ fn without_a_quorum_requests_fail_and_name_the_silent_voters() {
     voters.agents[1..].iter_mut().for_each(Agent::kill);
 
     assert_refused(parked.answer(), 500, "no quorum");
+    // The gossip keys of a consistent listing fail first, because the agent is isolated.
+    let (listings, others): (Vec<_>, Vec<_>) =
+        strong_requests(NOBODY).into_iter().partition(|(_, path, _)| path.ends_with("&consistent"));
     for agent in [&x, &voters.agents[0]] {
-        assert_all_fail(agent, &strong_requests(NOBODY), r#""b", "c""#);
+        assert_all_fail(agent, &others, r#""b", "c""#);
+        assert_all_fail(agent, &listings, "isolated");
     }
     eventually("the survivor answers", || (stale(&x) == "v").then_some(()));
-    assert_eq!(get(&x, "/v1/kv/?keys").json(), json!(["plain", "s/k"]));
+    assert_refused(x.get("/v1/kv/?keys"), 500, "no quorum");
+    assert_eq!(get(&x, "/v1/kv/?keys&stale").json(), json!(["plain", "s/k"]));
     for path in ["/v1/kv/s/k?stale", "/v1/kv/?keys&stale", "/v1/session/list?stale"] {
         eventually("the answer admits its age", || {
             let answer = x.get(path);
@@ -51,5 +56,5 @@ fn without_a_quorum_requests_fail_and_name_the_silent_voters() {
 fn an_agent_that_reaches_nobody_serves_no_configured_prefix_from_gossip() {
     let alone = Agent::start("x", &["--strong", "s/", "--join", NOWHERE]);
     assert_eq!(alone.get("/v1/kv/plain").status, 503);
-    assert_all_fail(&alone, &strong_requests(NOBODY), "tidings consensus init");
+    assert_all_fail(&alone, &strong_requests(NOBODY), "has not joined its cluster");
 }

@@ -119,7 +119,7 @@ fn a_newcomer_is_ready_only_with_the_signed_state() {
         sleep(SECOND);
         assert_eq!(slow.get("/readyz").status, 503);
     }
-    assert!(slow.sees("a", "alive"));
+    assert_eq!(slow.get("/v1/agent/members").json().as_array().unwrap().len(), 2);
     expect(&slow, "critical", "not_ready", "fetching signed state");
 
     hosts.limit.send_replace(OPEN);
