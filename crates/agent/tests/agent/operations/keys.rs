@@ -149,10 +149,13 @@ fn snapshots_carry_strong_keys_but_neither_locks_nor_hidden_entries() {
     other.ok(&format!("kv backup cold --data-dir {data} --gossip-only"));
     has(&other.ok(&format!("kv export a --data-dir {data} --gossip-only")), "MQ==");
     let alone = Shell { agent: &stranger, folder };
+    has(&one_line_failure(&alone.run("kv import export"), 1), "\"a\" does not answer");
+    // While it is isolated, it would save an incomplete snapshot.
+    eventually("the voter has failed", || stranger.sees("a", "failed").then_some(()));
+    alone.ok("force-leave a");
     for line in ["kv backup none", "kv export m", "kv list"] {
         has(&one_line_failure(&alone.run(line), 1), "--gossip-only");
     }
     assert!(!folder.join("none").exists());
-    has(&one_line_failure(&alone.run("kv import export"), 1), "\"a\" does not answer");
     alone.ok("kv backup some --gossip-only");
 }
