@@ -74,6 +74,10 @@ async fn the_names_of_a_template_share_their_records_unless_one_of_them_is_an_ad
         services.register(Service::new("db", port).id(port.to_string())).await.unwrap();
     }
 
+    assert_eq!(
+        node.catalog().packed("web").instances[0].health,
+        tidings::services::Health::Passing
+    );
     let zone = Zone::new(node.clone(), "dc1", DnsAnswers::default()).unwrap();
     let template = r#"{"Template": {"Type": "name_prefix_match"}, "Service": {"Service": "db"}}"#;
     let template = Definition::parse(template.as_bytes()).unwrap();
@@ -160,12 +164,12 @@ async fn a_joining_agent_does_not_pass_its_own_instance_off_as_the_whole_service
     sleep(STEP).await;
     let zone = Zone::new(node.clone(), "dc1", DnsAnswers::default()).unwrap();
     let dns = Responder::new(zone, Recursors::new(&DnsAnswers::default()));
-    assert_eq!(count(&dns, "web.service.consul.", A).await, Err(ResponseCode::ServFail));
+    assert_eq!(count(&dns, "web.service", A).await, Err(ResponseCode::ServFail));
 
     network.heal();
     node.joined().await.unwrap();
     sleep(STEP * 50).await;
-    assert_eq!(count(&dns, "web.service.consul.", A).await, Ok(1));
+    assert_eq!(count(&dns, "web.service", A).await, Ok(1));
 }
 
 /// `a` answers. `b` has the primary of `db`, and `c` a replica with IPv6.

@@ -139,11 +139,8 @@ impl Pipeline {
         let claim = counted.as_ref().and_then(|it| it.route).map(|route| self.claims[route]);
         let is_own = matches!(claim, Some(Claim::Own));
         // The join brings the ACLs, so the wait precedes the look at the caller.
-        if claims::is_joining(app) && claim.is_some_and(Claim::waits_for_join) {
-            Box::pin(claims::wait_briefly(app)).await;
-        }
         if claims::is_joining(app) {
-            head.extensions.insert(BeforeJoin);
+            Box::pin(await_join(app, claim, &mut head)).await;
         }
         let may_lack_policy = is_own && app.acl.is_some() && !*app.knows_policy.borrow();
         let acl = app.acl();
@@ -285,6 +282,16 @@ impl Pipeline {
         let response = error::explain_method(&head.method, head.uri.path(), response);
         let (acl, caller) = (Arc::clone(acl), caller.clone());
         pass::cut_off(response, async move { acl.changed(caller.token(), caller.rights()).await })
+    }
+}
+
+/// Marks the request if the agent is still joining afterwards.
+async fn await_join(app: &App, claim: Option<Claim>, head: &mut Parts) {
+    if claim.is_some_and(Claim::waits_for_join) {
+        claims::wait_briefly(app).await;
+    }
+    if claims::is_joining(app) {
+        head.extensions.insert(BeforeJoin);
     }
 }
 

@@ -41,8 +41,10 @@ fn with_all_voters_dead_discovery_and_ordinary_keys_work() {
 
     assert_refused(y.get("/v1/kv/s/k"), 500, "no quorum");
     // A listing without the strong keys would make them look deleted.
-    let mut requests = strong_requests(NOBODY);
+    let (consistent, mut requests): (Vec<_>, Vec<_>) =
+        strong_requests(NOBODY).into_iter().partition(|(_, path, _)| path.ends_with("&consistent"));
     requests.extend(["s/k?stale", "?keys"].map(|key| ("GET", format!("/v1/kv/{key}"), "")));
     assert_all_fail(&y, &requests, r#""a", "b", "c""#);
+    assert_all_fail(&y, &consistent, "isolated");
     assert_eq!(y.get("/v1/kv/app/k").status, 200, "the spanning delete has stopped");
 }
