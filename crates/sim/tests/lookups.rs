@@ -66,13 +66,11 @@ fn the_grace_period_ends_in_company_and_a_leader_then_ends_the_cut() {
     assert_eq!(observer.marks_after(50), [CutMark::Unknown; 5]);
 
     observer.hear_leader();
-    assert!(!observer.after(0).is_cut_off);
+    assert_eq!(observer.marks_after(0), []);
     assert_eq!(observer.marks_after(10), []);
 
     observer.world.split_off(1..8);
-    let marks = observer.after(200);
-    assert!(marks.is_cut_off);
-    assert_eq!(Vec::from_iter(marks.hosts.into_values()), [CutMark::LastKnown; 2]);
+    assert_eq!(observer.marks_after(200), [CutMark::LastKnown; 2]);
 }
 
 #[test]

@@ -196,7 +196,9 @@ fn status_of(refused: &CommandError) -> StatusCode {
         CommandError::Busy
         | CommandError::Overloaded { .. }
         | CommandError::Full { what: "receipts", .. } => StatusCode::TOO_MANY_REQUESTS,
-        CommandError::JoinFailed { .. } => StatusCode::INTERNAL_SERVER_ERROR,
+        CommandError::JoinFailed { .. } | CommandError::Isolated => {
+            StatusCode::INTERNAL_SERVER_ERROR
+        }
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }
 }

@@ -358,13 +358,6 @@ impl CommandError {
             CommandError::SessionFull => f.write_str(SESSION_FULL),
             CommandError::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
             CommandError::DiskFailed => f.write_str("the data directory does not accept writes"),
-            CommandError::NotSynced => f.write_str("not yet synchronised with the cluster"),
-            CommandError::NoSeed { addr, reason } => put_no_seed(f, (*addr, *reason)),
-            CommandError::NotAdmitted(reason) => put_not_admitted(f, *reason),
-            CommandError::OtherCluster { directory, addr, reason } => {
-                put_other_cluster(f, directory, (*addr, *reason))
-            }
-            CommandError::Isolated => f.write_str(ISOLATED),
             CommandError::Busy => f.write_str("too many requests are waiting at this node"),
             CommandError::Overloaded { waiting, retry_after } => {
                 put_overloaded(f, *waiting, *retry_after)
@@ -378,6 +371,19 @@ impl CommandError {
             CommandError::NoReceipt { value } => put_receipts(f, value),
             CommandError::Setting(error) => write!(f, "{error}"),
             CommandError::UnknownKey { keyspace } => write!(f, "no such key in {keyspace:?}"),
+            _ => self.describe_connection(f),
+        }
+    }
+
+    fn describe_connection(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            CommandError::NotSynced => f.write_str("not yet synchronised with the cluster"),
+            CommandError::NoSeed { addr, reason } => put_no_seed(f, (*addr, *reason)),
+            CommandError::NotAdmitted(reason) => put_not_admitted(f, *reason),
+            CommandError::OtherCluster { directory, addr, reason } => {
+                put_other_cluster(f, directory, (*addr, *reason))
+            }
+            CommandError::Isolated => f.write_str(ISOLATED),
             _ => self.describe_signatures(f),
         }
     }

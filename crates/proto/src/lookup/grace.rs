@@ -60,8 +60,6 @@ pub struct CutMarks {
     pub hosts: BTreeMap<NodeId, CutMark>,
     /// When they were last heard.
     pub since: Option<Time>,
-    /// The node has lost most members, and some of them may be running.
-    pub is_cut_off: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +121,7 @@ impl GracePeriods {
         };
 
         let hosts = connectivity.missing().filter_map(|host| Some((host, mark(host)?))).collect();
-        CutMarks { hosts, since: connectivity.since, is_cut_off }
+        CutMarks { hosts, since: connectivity.since }
     }
 
     /// Begins the grace periods of these hosts, advances them, and forgets all other hosts.

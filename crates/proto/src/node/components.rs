@@ -184,6 +184,7 @@ impl Node {
     #[inline(never)] // keeps the check above small: it runs after every frame
     fn deliver_pending_notices(&mut self) {
         for (peer, in_sync) in self.replica.take_notices() {
+            self.swim.on_state_synced();
             self.lifecycle().on_state_received(peer, in_sync);
         }
         for notice in self.swim.take_notices() {

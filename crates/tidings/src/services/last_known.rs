@@ -40,7 +40,6 @@ pub struct CutPolicy {
 #[derive(Debug, Default)]
 pub struct Cuts {
     policy: OnceLock<CutPolicy>,
-    cut_off_since: Mutex<Option<Instant>>,
     pub(super) leader: Mutex<Witness>,
     pub(super) awaits_leader: Notify,
     pub(super) awaits_seeds: Notify,
@@ -72,12 +71,6 @@ impl Cuts {
     /// Replaces the default policy.
     pub fn follow(&self, policy: CutPolicy) {
         self.policy.set(policy).expect("a node has one agent");
-    }
-
-    /// When this node last heard the members that it has lost, if they are most of the cluster and
-    /// nothing shows that they are dead.
-    pub fn cut_off_since(&self) -> Option<Instant> {
-        *locked(&self.cut_off_since)
     }
 
     /// Has the Raft leader and a seed asked once more.
@@ -122,7 +115,6 @@ impl MarkedHosts {
 
         let marks = self.grace.mark(view, terms);
         let began = marks.since.map(|since| self.instant_of(since, now));
-        *locked(&cuts.cut_off_since) = began.filter(|_| marks.is_cut_off);
         let is_isolated = matches!(view.connection(), ConnectionState::Isolated { .. });
         if is_isolated || self.grace.awaits_witness() {
             cuts.ask_witnesses();

@@ -20,7 +20,7 @@ use crate::node::env::requests::{JoinPage, PendingRequest};
 use crate::node::lifecycle::LifecycleCx;
 use crate::node::lifecycle::admitting::{JoinTerms, Recognition};
 use crate::node::lifecycle::search::{
-    ClusterSearch, ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, WantedAnswer,
+    ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, WantedAnswer,
 };
 use crate::node::lifecycle::searching::SeedSearch;
 use crate::node::swim::joiners::Refusal;
@@ -315,7 +315,7 @@ impl LifecycleCx<'_> {
         }
 
         if state == PeerState::Synced {
-            self.tell_search(ClusterSearch::on_other_list);
+            self.tell_search(|plan| plan.on_other_list(peer));
         }
         if let Some(attempt) = self.lifecycle.joins.end(id) {
             self.reply_join(attempt.command, Ok(1));

@@ -114,7 +114,7 @@ pub(crate) struct Replica {
     has_shadowed_change: bool,
     /// The entries that downloads have brought.
     downloaded: u64,
-    /// This process has fetched the entries of a member, or has found that it has them.
+    /// A comparison has shown that this process has the entries of a member. Downloads leave a notice.
     has_synced: bool,
     readers: Readers,
     pulling: Pulling,

@@ -482,7 +482,6 @@ impl ReplicaCx<'_> {
     ) {
         let now = self.env.now.mono;
         let end = last.end.position();
-        self.replica.has_synced = true;
 
         match (download.purpose, download.coverage) {
             (SyncPurpose::Full, Coverage::Complete) => {

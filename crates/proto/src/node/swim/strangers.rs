@@ -47,7 +47,7 @@ struct Occupant {
 }
 
 /// What an unknown node has shown of itself.
-struct Shown {
+struct OccupantPage {
     own: Arc<Facts>,
     members: Vec<Arc<Facts>>,
     introduction: Introduction,
@@ -154,7 +154,7 @@ impl SwimCx<'_> {
         addr: SocketAddr,
         body: &[u8],
     ) -> Result<(), DecodeError> {
-        let belongs = self.judge_occupant(&self.read_shown(id, body)?, addr);
+        let belongs = self.judge_occupant(&self.read_occupant_page(id, body)?, addr);
         let periods = match &belongs {
             Belongs::Elsewhere(facts) => {
                 self.env.alarm(Alarm::Stranger { name: facts.name.to_string(), addr });
@@ -172,8 +172,8 @@ impl SwimCx<'_> {
         Ok(())
     }
 
-    fn judge_occupant(&self, shown: &Shown, addr: SocketAddr) -> Belongs {
-        let (Shown { own, members, introduction }, swim) = (shown, &*self.swim);
+    fn judge_occupant(&self, page: &OccupantPage, addr: SocketAddr) -> Belongs {
+        let (OccupantPage { own, members, introduction }, swim) = (page, &*self.swim);
 
         // 1. The two remember a common member. This node may know it only by its writes.
         let writers = self.state.writers().into_iter();
@@ -207,7 +207,7 @@ impl SwimCx<'_> {
         }
     }
 
-    fn read_shown(&self, id: NodeId, body: &[u8]) -> Result<Shown, DecodeError> {
+    fn read_occupant_page(&self, id: NodeId, body: &[u8]) -> Result<OccupantPage, DecodeError> {
         let mut members = Vec::new();
         // Release 0.9 sends none.
         let mut introduction = Introduction { contents: Contents::Running, remembered: Vec::new() };
@@ -222,7 +222,11 @@ impl SwimCx<'_> {
         }
 
         let own = members.iter().find(|facts| facts.id == id).cloned();
-        Ok(Shown { own: own.ok_or(DecodeError::Truncated("member page"))?, members, introduction })
+        Ok(OccupantPage {
+            own: own.ok_or(DecodeError::Truncated("member page"))?,
+            members,
+            introduction,
+        })
     }
 
     fn occupant(&self, id: NodeId, addr: SocketAddr) -> Occupant {

@@ -425,7 +425,7 @@ rows! {
         remedy: "upgrade that node",
     }
     STRANGER = "stranger", Warning, SeenByAll, Own, Nodes {
-        title: "another cluster runs at a seed or at the address of a lost member",
+        title: "another cluster runs at a seed or a lost member's address",
         cost: "if that node is refused, clients see neither its services nor its writes",
         remedy: "correct `join`, or `force-leave` the lost member. To move this agent to that \
             cluster, stop it and empty its data directory. To merge the two with all their data, \

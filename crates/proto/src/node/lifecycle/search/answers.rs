@@ -92,9 +92,11 @@ impl ClusterSearch {
         self.on_answer(peer.addr, LastAnswer::Member(admission));
     }
 
-    /// A synced member has sent its list in answer to a command.
-    pub(crate) fn on_other_list(&mut self) {
+    /// A synced member has sent its list in answer to a command. If it did not count as a source, this
+    /// node would start a cluster before the state has arrived.
+    pub(crate) fn on_other_list(&mut self, peer: Peer) {
         self.has_list = true;
+        self.on_peer(peer, PeerState::Synced);
     }
 
     /// A member has sent all of its state. Returns whether this node is synced by that.
