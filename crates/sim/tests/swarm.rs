@@ -37,6 +37,7 @@ fn usual_share(workload: Workload, excuse: ScenarioExcuse) -> f64 {
         (Workload::Network, ScenarioExcuse::NoBound) => 0.09,
         (Workload::Network, ScenarioExcuse::FalseAlarms) => 0.001,
         (_, ScenarioExcuse::StoppedClock) => 0.001,
+        (_, ScenarioExcuse::Strangers) => 0.004,
         (Workload::Restarts | Workload::Overload, ScenarioExcuse::Full) => 0.015,
         (Workload::Restarts | Workload::Overload, ScenarioExcuse::LastCopyLost) => 0.135,
         (Workload::Restarts | Workload::Overload, ScenarioExcuse::UnseenValue) => 0.016,

@@ -10,6 +10,8 @@ pub enum ScenarioExcuse {
     FalseAlarms,
     /// The nodes were equal late, because the clock of one had stood still.
     StoppedClock,
+    /// Faults had erased all that connected two parts, so the operator had to join them.
+    Strangers,
     /// A node has rejected entries at a limit, so the states may differ.
     Full,
     /// A fault took the last copy of a write (rule 19).

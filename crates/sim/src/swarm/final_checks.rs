@@ -107,7 +107,7 @@ impl Run<'_> {
     /// Checks that all nodes are members, ready and equal within the bound.
     fn all_become_members(&mut self) -> Result<Option<ConvergenceTime>, String> {
         let (bound, every) = (self.bound_or_minute(), self.period() / 5);
-        let start = self.world.now();
+        let mut start = self.world.now();
         loop {
             self.supervise();
             self.remove_lost_seeds();
@@ -115,8 +115,10 @@ impl Run<'_> {
             let out =
                 world.up().find(|&host| world.view(host).left() || !world.view(host).synced());
             let Some(host) = out else { break };
-            if world.now().since(start) > bound {
-                let (name, left) = (world.name(host), world.view(host).left());
+            if world.now().since(start) > bound && self.join_strangers() {
+                start = self.world.now();
+            } else if self.world.now().since(start) > bound {
+                let (name, left) = (self.world.name(host), self.world.view(host).left());
                 return Err(format!(
                     "rule 16: {name} is not a member after {bound:?}, left {left}"
                 ));

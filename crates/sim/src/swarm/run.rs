@@ -2,6 +2,7 @@
 //! faults end and all nodes must converge within a time limit.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -378,6 +379,9 @@ impl<'a> Run<'a> {
                 self.world.run_for(late);
                 converges(&mut self.world, bound, every, calm).map(|_| None)
             }
+            Err(found) if found.starts_with("rule 6") && self.join_strangers() => {
+                converges(&mut self.world, bound, every, calm).map(|_| None)
+            }
             // Each false alarm raises an incarnation, so the nodes are equal only between two of them.
             Err(found) if found.starts_with("rule 6") && self.expects_false_alarms() => {
                 self.excuses.insert(ScenarioExcuse::FalseAlarms);
@@ -442,6 +446,31 @@ impl<'a> Run<'a> {
                 self.set_seeds(host, &others);
             }
         }
+    }
+
+    /// Follows the remedy of `stranger`, once in a run, where a node with stored data has no member in
+    /// common with a new seed. Returns whether there was such a node.
+    pub(super) fn join_strangers(&mut self) -> bool {
+        let world = &self.world;
+        let members = |host| BTreeSet::from_iter(world.view(host).members().map(|it| it.id));
+        let is_stranger = |host, addr| {
+            let seed = world.host_at(addr).filter(|&seed| world.is_up(seed));
+            seed.is_some_and(|seed| {
+                world.cluster(seed) == world.cluster(host)
+                    && !world.view(host).trusts_seed(addr)
+                    && members(host).is_disjoint(&members(seed))
+            })
+        };
+        let seeds = world.up().flat_map(|host| self.seeds_of(host).into_iter().zip(repeat(host)));
+        let joins = Vec::from_iter(seeds.filter(|&(addr, host)| is_stranger(host, addr)));
+        if joins.is_empty() || !self.excuses.insert(ScenarioExcuse::Strangers) {
+            return false;
+        }
+
+        for (addr, host) in joins {
+            self.world.command(host, Command::Join { addrs: vec![addr], retry: false });
+        }
+        true
     }
 
     /// Follows the remedy of `too_few_seeds`, where half the seeds of a node without data are gone.
