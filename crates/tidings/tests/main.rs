@@ -18,6 +18,7 @@ mod dropped_start;
 mod edges;
 mod events;
 mod hosting;
+mod isolation;
 #[cfg(feature = "encryption")]
 mod keys;
 mod member_keys;
@@ -25,6 +26,8 @@ mod memory;
 #[expect(dead_code)] // the tests of the core use the rest
 #[path = "../../proto/tests/meter/mod.rs"]
 mod meter;
+#[cfg(feature = "encryption")]
+mod moving;
 mod overload;
 mod owners;
 mod queries;

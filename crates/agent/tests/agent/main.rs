@@ -54,6 +54,7 @@ mod lock_command;
 mod memory;
 mod mirror;
 mod misuse;
+mod moving;
 mod names;
 #[cfg(target_os = "linux")]
 mod network;

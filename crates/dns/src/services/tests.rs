@@ -7,7 +7,7 @@ use std::time::Duration;
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::RData;
 use hickory_proto::rr::RecordType::{self, A, AAAA};
-use tidings::services::NamedPort;
+use tidings::services::{Health, NamedPort};
 use tidings::testing::Network;
 use tidings::{Node, Service};
 use tidings_server::acl::Rights;
@@ -74,10 +74,6 @@ async fn the_names_of_a_template_share_their_records_unless_one_of_them_is_an_ad
         services.register(Service::new("db", port).id(port.to_string())).await.unwrap();
     }
 
-    assert_eq!(
-        node.catalog().packed("web").instances[0].health,
-        tidings::services::Health::Passing
-    );
     let zone = Zone::new(node.clone(), "dc1", DnsAnswers::default()).unwrap();
     let template = r#"{"Template": {"Type": "name_prefix_match"}, "Service": {"Service": "db"}}"#;
     let template = Definition::parse(template.as_bytes()).unwrap();
@@ -162,6 +158,7 @@ async fn a_joining_agent_does_not_pass_its_own_instance_off_as_the_whole_service
     let node = start().await;
     drop(node.services().replace(web()));
     sleep(STEP).await;
+    assert_eq!(node.catalog().packed("web").instances[0].health, Health::Passing);
     let zone = Zone::new(node.clone(), "dc1", DnsAnswers::default()).unwrap();
     let dns = Responder::new(zone, Recursors::new(&DnsAnswers::default()));
     assert_eq!(count(&dns, "web.service", A).await, Err(ResponseCode::ServFail));

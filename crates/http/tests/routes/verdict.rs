@@ -138,7 +138,7 @@ fn a_wiped_seed_behind_a_partition_accepts_no_write_and_gives_no_empty_answer() 
 }
 
 #[test]
-fn an_agent_that_has_run_alone_warns_if_its_new_seed_does_not_answer() {
+fn an_agent_that_has_run_alone_is_not_ready_if_its_new_seed_does_not_answer() {
     let folder = tempfile::tempdir().unwrap();
     let data = ["--data-dir", folder.path().to_str().unwrap()];
     let mut a = Agent::start("a", &data);
@@ -147,7 +147,9 @@ fn an_agent_that_has_run_alone_warns_if_its_new_seed_does_not_answer() {
 
     let a = Agent::start("a", &[&data[..], &["--join", "10.9.9.9:7946"]].concat());
     sleep(Duration::from_secs(10));
-    expect(&a, "warning", "alone", "");
+    expect(&a, "critical", "not_ready", "");
+    let reason = a.get("/readyz").text();
+    assert!(reason.contains(data[1]) && reason.contains("tidings join 10.9.9.9:7946"), "{reason}");
 }
 
 #[test]

@@ -153,6 +153,7 @@ async fn a_gateway_that_is_cut_off_from_its_site_is_out_of_use_within_five_secon
 #[tokio::test(start_paused = true)]
 async fn a_site_that_replaces_most_of_its_hosts_answers_once_it_outnumbers_the_silent_ones() {
     let (world, workers) = with_workers(6, 5).await;
+    set_seeds_of_gateways(&world, &["w5"]).await; // so that no seed shows that the hosts are dead
     world.offer("w5", 1).await;
     sleep(seconds(2)).await;
     for silent in workers[1..].iter().map(String::as_str).chain(["w3"]) {

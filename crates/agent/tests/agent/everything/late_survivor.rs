@@ -94,7 +94,13 @@ fn a_stopped_survivor_keeps_its_later_writes_and_deletes_across_restarts_of_both
     drop(restored(dir.path()));
 
     let new = start("b", dir.path(), &[], Tombstones::Held);
-    let survivor = start("web", dir.path(), &["--join", &new.agent.gossip], Tombstones::Held);
+    let survivor = launch("web", dir.path(), &["--join", &new.agent.gossip], Tombstones::Held);
+
+    // Without certificates or a former seed, a restored cluster looks like any other.
+    let is_kept_out = || survivor.agent.get("/readyz").text().contains("another cluster");
+    eventually("it asks for a join", || is_kept_out().then_some(()));
+    ask(&survivor, &format!("join {}", new.agent.gossip));
+    survivor.agent.wait_until_ready();
     expect_later(&[&survivor, &new]);
 }
 
@@ -239,14 +245,18 @@ fn policy_of_visits(site: &Site) -> String {
 }
 
 fn start<'a>(name: &str, dir: &'a Path, flags: &[&str], tombstones: Tombstones) -> Site<'a> {
+    let site = launch(name, dir, flags, tombstones);
+    site.agent.wait_until_ready();
+    site
+}
+
+fn launch<'a>(name: &str, dir: &'a Path, flags: &[&str], tombstones: Tombstones) -> Site<'a> {
     let mut command = tidings();
     let interval = if tombstones == Tombstones::Collected { "1s" } else { "1h" };
     command.current_dir(dir).env("TIDINGS_GOSSIP_GC_INTERVAL", interval);
 
     let own = ["--data-dir", name, "--acl-default-policy", "allow", "--http-tokens", "tokens"];
-    let agent = Agent::start_by(command, name, &[&own, flags].concat());
-    agent.wait_until_ready();
-    Site { agent, dir }
+    Site { agent: Agent::start_by(command, name, &[&own, flags].concat()), dir }
 }
 
 #[track_caller]

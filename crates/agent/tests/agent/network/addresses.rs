@@ -223,3 +223,20 @@ fn an_empty_agent_waits_for_a_majority_of_its_seeds() {
         a.write("k");
     });
 }
+
+#[test]
+fn a_seed_with_two_addresses_counts_once() {
+    in_a_network(|| {
+        let [mut a, mut b, without_agent] = hosts();
+        let names = tempfile::NamedTempFile::new().unwrap();
+        // Nothing listens at the second addresses, nor at those of the third seed.
+        (11..15).for_each(|n| without_agent.ip(&[&format!("addr add 10.9.0.{n}/24 dev lan")]));
+        let lines = "10.9.0.1 a\n10.9.0.11 a\n10.9.0.2 b\n10.9.0.12 b\n10.9.0.13 c\n10.9.0.14 c\n";
+        std::fs::write(&names, lines).unwrap();
+
+        a.start_with_names("a", names.path(), &["--join", "a,b,c"]);
+        a.wait_for("/readyz", "1 of 3 seeds");
+        b.start_with_names("b", names.path(), &["--join", "a,b,c"]);
+        a.write("k");
+    });
+}
