@@ -264,6 +264,19 @@ fn an_isolated_agent_saves_what_it_has_but_fails_and_displaces_no_whole_backup()
 }
 
 #[test]
+fn an_isolated_agent_that_has_a_quorum_saves_the_raft_log_too() {
+    let voters = Voters::found(1, &["--strong", "s/"]);
+    let others = ["x", "y"].map(|name| voters.join(name, &[]));
+    let dir = TempDir::new().unwrap();
+    let site = Site { agent: voters.agents.into_iter().next().unwrap(), dir };
+
+    others.into_iter().for_each(|mut agent| agent.kill());
+    eventually("it is isolated", || site.ok("status").contains("ISOLATED").then_some(()));
+    assert_eq!(site.run("backup one").status.code(), Some(1));
+    assert!(site.dir.path().join("one/consensus.backup").is_file());
+}
+
+#[test]
 fn saving_needs_a_read_token_and_restoring_a_write_token() {
     let (read, write) = ("r".repeat(32), "w".repeat(32));
     let mut tokens = tempfile::NamedTempFile::new().unwrap();

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidings::Config;
 use tidings_sweep::sized;
+use tokio::task::JoinSet;
 
 use crate::support::{Agent, Answer, Instant, block_on, eventually, sleep};
 
@@ -146,7 +147,7 @@ fn a_member_that_leaves_fails_no_read() {
     let agents = cluster(3);
     write(&agents[2], "/v1/kv/k", "last");
     let node = agents[2].app().node.clone();
-    let leaving = block_on(async { tokio::spawn(async move { node.leave().await }) });
+    let leaving = block_on(async { JoinSet::from_iter([async move { node.leave().await }]) });
 
     for _ in 0..50 {
         let answer = agents[1].get("/v1/kv/k?raw&consistent");
@@ -154,7 +155,7 @@ fn a_member_that_leaves_fails_no_read() {
         assert_eq!(answer.text(), "last");
         sleep(Duration::from_millis(100));
     }
-    block_on(leaving).unwrap().unwrap();
+    block_on(leaving.join_all()).remove(0).unwrap();
 }
 
 #[test]

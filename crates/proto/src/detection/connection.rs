@@ -116,9 +116,10 @@ impl Isolation {
     }
 
     /// A witness has answered a request of this time, so the members that had failed by then are dead.
-    pub(crate) fn on_witness(&mut self, asked_at: Time, live: usize, now: Time) {
-        // A node that is alone would vouch for itself if it is the only voter.
-        if live > 1 && asked_at >= self.last_loss {
+    pub(crate) fn on_witness(&mut self, asked_at: Time, live: usize, absent: usize, now: Time) {
+        // A sole voter vouches for itself. Two or more others would take themselves for connected too.
+        let has_rivals = live == 1 && absent > 1;
+        if !has_rivals && asked_at >= self.last_loss {
             self.failures.dismiss(now);
             self.start = Start::Confirmed;
         }
@@ -165,13 +166,14 @@ mod tests {
     struct Observer {
         isolation: Isolation,
         around: Surroundings,
+        members: usize,
     }
 
     impl Observer {
         fn among(live: usize) -> Observer {
             let now = Time::from_secs(100);
             let around = Surroundings { now, live, remembered: 0, unanswered_since: None };
-            Observer { isolation: Isolation::default(), around }
+            Observer { isolation: Isolation::default(), around, members: live }
         }
 
         /// Their ports close, and the verdicts come two seconds later.
@@ -188,7 +190,8 @@ mod tests {
         }
 
         fn witness(&mut self, asked_at: Time) {
-            self.isolation.on_witness(asked_at, self.around.live, self.around.now);
+            let Surroundings { live, now, .. } = self.around;
+            self.isolation.on_witness(asked_at, live, self.members - live, now);
         }
 
         fn state(&self) -> ConnectionState {
@@ -233,6 +236,16 @@ mod tests {
         node.kill(4..5);
         node.witness(node.around.now);
         assert_ne!(node.state(), Connected, "it is alone");
+    }
+
+    #[test]
+    fn a_sole_voter_that_is_alone_vouches_for_itself_only_against_one_other() {
+        for members in [2, 3] {
+            let mut node = Observer::among(members.into());
+            node.kill(1..members);
+            node.witness(node.around.now);
+            assert_eq!(node.state() == Connected, members == 2);
+        }
     }
 
     #[test]

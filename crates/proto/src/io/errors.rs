@@ -454,8 +454,13 @@ fn put_no_seed(f: &mut fmt::Formatter<'_>, seed: Attempt) -> fmt::Result {
 fn put_other_cluster(f: &mut fmt::Formatter<'_>, directory: &str, seed: Attempt) -> fmt::Result {
     write!(f, "the data in {directory} is not known to belong to the cluster of the seeds")?;
     put_attempt(f, " (", seed)?;
+    f.write_str("). ")?;
+    if seed.1 != JoinFailure::Foreign {
+        f.write_str("If the seeds are new and empty, start them and wait. ")?;
+    }
+
     let addr = seed.0.map_or_else(|| "ADDRESS".to_owned(), |addr| addr.to_string());
-    write!(f, "): to join without that data, stop this node and empty the directory. ")?;
+    f.write_str("To join without that data, stop this node and empty the directory. ")?;
     write!(f, "To merge the data into that cluster, run `tidings join {addr}` here")
 }
 

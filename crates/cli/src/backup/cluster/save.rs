@@ -38,17 +38,12 @@ fn save_files(
     folder: &Path,
 ) -> Result<(Manifest, Extent), Failure> {
     let taken_ms = os::unix_ms();
-    if cluster.is_isolated && cluster.has_log {
-        warn("the backup leaves out the Raft log and any store, which need a quorum");
-    }
-    let consensus = match cluster.has_log && !cluster.is_isolated {
-        true => Some(super::log::save(agent, folder)?),
-        _ => None,
-    };
-    let store = match cluster.has_ring && !cluster.is_isolated {
-        true => Some(super::ring::save(agent, folder)?),
-        _ => None,
-    };
+    let consensus = cluster.has_log.then(|| super::log::save(agent, folder));
+    let consensus = unless_out_of_reach(cluster, "the Raft log", consensus)?;
+    // The ring of the store is in the log.
+    let has_store = cluster.has_ring && consensus.is_some() == cluster.has_log;
+    let store = has_store.then(|| super::ring::save(agent, folder));
+    let store = unless_out_of_reach(cluster, "the store", store)?;
     let (acl, acl_extent) = super::acl::save(agent, folder)?.unzip();
     let path = folder.join(SNAPSHOT_FILE);
     let extent = backup::save_all(agent, &path, cluster.gossip_keys)?;
@@ -62,4 +57,19 @@ fn save_files(
     let manifest =
         Manifest { cluster, taken_ms, consensus, store, snapshot, acl, members, incomplete };
     Ok((manifest, if incomplete { Extent::Isolated } else { extent }))
+}
+
+/// An isolated agent may lack a quorum, and then saves the rest.
+fn unless_out_of_reach<T>(
+    cluster: &Cluster,
+    part: &str,
+    saved: Option<Result<T, Failure>>,
+) -> Result<Option<T>, Failure> {
+    match saved {
+        Some(Err(Failure::Failed(why))) if cluster.is_isolated => {
+            warn(&format!("the backup leaves out {part}: {why}"));
+            Ok(None)
+        }
+        saved => saved.transpose(),
+    }
 }

@@ -447,7 +447,8 @@ fn put_unreachable(f: &mut fmt::Formatter<'_>, name: &str, addr: SocketAddr) -> 
 
 fn put_stranger(f: &mut fmt::Formatter<'_>, name: &str, addr: SocketAddr) -> fmt::Result {
     write!(f, "{name:?} of another cluster runs at {addr}, which is a seed or was a member: ")?;
-    f.write_str("correct `join`, and give each cluster its own name (`cluster`)")
+    f.write_str("correct `join`, and give each cluster its own name (`cluster`). ")?;
+    f.write_str("To move this node there, empty its data directory. To merge, run `tidings join`")
 }
 
 fn put_conflict(

@@ -74,7 +74,8 @@ impl Swim {
     }
 
     pub(crate) fn on_witness(&mut self, asked_at: Time, now: Time) {
-        self.silence_feed.isolation.on_witness(asked_at, self.table.size(), now);
+        let (live, absent) = (self.table.size(), self.absent().count());
+        self.silence_feed.isolation.on_witness(asked_at, live, absent, now);
     }
 
     /// As of the last [`Swim::follow_silences`]. O(1) while all is calm.

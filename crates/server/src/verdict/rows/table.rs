@@ -427,9 +427,9 @@ rows! {
     STRANGER = "stranger", Warning, SeenByAll, Own, Nodes {
         title: "another cluster runs at a seed or a lost member's address",
         cost: "if that node is refused, clients see neither its services nor its writes",
-        remedy: "correct `join`, or `force-leave` the lost member. To move this agent to that \
-            cluster, stop it and empty its data directory. To merge the two with all their data, \
-            `tidings join` that address",
+        remedy: "at a seed, correct `join`; at a lost member's address, `force-leave` that member. \
+            To move this agent to that cluster, stop it and empty its data directory. To merge \
+            the two with all their data, `tidings join` that address",
     }
     FLAPPING = "flapping", Warning, SeenByAll, Own, Nodes {
         title: "a member keeps failing and returning",
