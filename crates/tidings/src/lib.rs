@@ -126,6 +126,9 @@ mod mutex;
 mod node;
 #[cfg(all(feature = "encryption", feature = "_trials"))]
 #[doc(hidden)]
+mod stand_in;
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+#[doc(hidden)]
 mod targets;
 
 #[cfg(feature = "encryption")]
@@ -134,6 +137,7 @@ pub mod trials {
     pub use crate::transport::secure::cost::exchange;
     #[cfg(feature = "_trials")]
     pub use crate::{
+        stand_in::{Connector, Endpoint, Secrets, encode_service},
         targets::{TARGETS, Target, run},
         transport::secure::trials::Thief,
     };

@@ -22,7 +22,7 @@ const LAYERS: &[(&str, &str)] = &[
         "crates/tidings/src",
         "alarms mutex members merge < errors owners threads watch < host < transport < driver \
          < aggregate member_keys questions receipt < acl kv < flags services session signatures \
-         < consensus queries sites < relay < store strong < node < builder < targets testing \
+         < consensus queries sites < relay < store strong < node < builder < stand_in targets testing \
          < lib",
     ),
     (
@@ -100,7 +100,7 @@ const PROTO_DEPENDENCIES: [&str; 9] = [
 ];
 
 /// The crates of this repository on which each crate may depend, tests included.
-const DIRECTION: [(&str, &[&str]); 18] = [
+const DIRECTION: [(&str, &[&str]); 19] = [
     ("proto", &["tidings-proto"]), // its tests use its feature `_exhaustive`
     ("files", &["tidings-proto"]),
     ("consensus", &["tidings-proto", "tidings-files", "tidings-consensus"]), // its tests use its features
@@ -114,6 +114,7 @@ const DIRECTION: [(&str, &[&str]); 18] = [
     ("features", &["tidings-proto"]),
     ("sweep", &[]), // the tests of every crate may use it
     ("quic", &["tidings"]),
+    ("stand-in", &["tidings-proto", "tidings"]),
     ("sim", &["tidings-proto", "tidings-settings"]),
     ("lab", &["tidings-proto", "tidings-settings", "tidings-sim"]),
     (

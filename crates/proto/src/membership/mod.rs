@@ -1,6 +1,7 @@
 //! Cluster membership: records of members, the member table, names, the roll and network splits.
 
 pub mod call;
+pub mod charge;
 pub mod facts;
 pub mod flaps;
 pub mod introduction;

@@ -253,7 +253,7 @@ impl Service {
 
     /// [`PackedService`](super::PackedService) reads these bytes too, and only it reads the
     /// [creation index](super::creation).
-    pub(super) fn encode(&self, created: Option<u64>) -> Vec<u8> {
+    pub(crate) fn encode(&self, created: Option<u64>) -> Vec<u8> {
         let mut out = Vec::new();
         let text = |out: &mut Vec<u8>, text: &str| put_bytes(out, text.as_bytes());
         text(&mut out, &self.name);

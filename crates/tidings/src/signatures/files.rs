@@ -140,7 +140,7 @@ pub(super) fn read_holder(path: &Path) -> Result<Holder, FileError> {
     Ok(Holder { seed, certificate, delegation })
 }
 
-pub(super) fn read_authority_key(path: &Path) -> Result<SigningKey, FileError> {
+pub(crate) fn read_authority_key(path: &Path) -> Result<SigningKey, FileError> {
     read_key(path, AUTHORITY_KEY, "the key that `tidings authority init` makes")
 }
 

@@ -61,6 +61,8 @@ use tidings_proto::trust::{PublicKey, Trust};
 use tokio::sync::oneshot;
 
 pub use self::authority::{Authority, Issued, Terms};
+#[cfg(all(feature = "encryption", feature = "_trials"))]
+pub(crate) use self::files::read_authority_key;
 pub use self::files::read_certificate;
 pub(crate) use self::for_agent::missed_by_revocations;
 pub use self::issuers::{IssuerStatus, IssuerTerms};

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use crate::base::id::NodeId;
 use crate::io::{Alarm, CommandError};
+use crate::membership::charge::Charge;
 use crate::membership::facts::Facts;
 use crate::membership::record::{Accusers, Cause, Precedence, Record, Standing};
 use crate::membership::table::{ME, Slot, Table};
 use crate::node::env::{Env, Phase, Source};
 use crate::node::swim::{MemberNotice, Swim, SwimCx};
-use crate::trust::{Flaw, TaggedSignature, is_bound, tagged, untagged};
+use crate::trust::{Flaw, TaggedSignature, is_bound, untagged};
 
 /// The facts with a proof for this incarnation and standing, if the node signs.
 pub(crate) fn signed_facts(
@@ -187,10 +188,8 @@ impl SwimCx<'_> {
         incarnation: u64,
         cause: Cause,
     ) -> Accusers {
-        let signature = self.env.guard.as_ref().map(|guard| {
-            let message = guard.verifier.message(PURPOSE, &charge(subject, incarnation, cause));
-            tagged(&guard.trust.certificate.key, &guard.trust.signer.sign(&message))
-        });
+        let charge = Charge { subject, incarnation, cause };
+        let signature = self.env.guard.as_ref().map(|it| charge.sign(&it.trust, &it.verifier));
         let mut accusers = Accusers::default();
         accusers.add_signed(self.env.id, cause, signature);
         accusers
@@ -214,8 +213,9 @@ impl SwimCx<'_> {
                 .flat_map(Accusers::signed)
                 .map(|(accuser, cause, signature)| (accuser, cause.code(), signature))
                 .any(|it| signature.is_some() && it == (accuser, cause.code(), signature));
+            let charge = Charge { subject, incarnation: at, cause };
             if !has_accused(&self.swim.table, accuser, &vetted)
-                && (is_known || self.has_signed(accuser, &charge(subject, at, cause), signature))
+                && (is_known || self.has_signed(accuser, charge, signature))
             {
                 vetted.add_signed(accuser, cause, signature.copied());
             }
@@ -226,7 +226,7 @@ impl SwimCx<'_> {
     fn has_signed(
         &mut self,
         accuser: NodeId,
-        charge: &[u8],
+        charge: Charge,
         signature: Option<&TaggedSignature>,
     ) -> bool {
         let slot = self.swim.table.find(accuser).filter(|&it| self.swim.is_certified(it, self.env));
@@ -242,7 +242,7 @@ impl SwimCx<'_> {
             return false;
         }
         let is_signed = self.env.guard.as_ref().is_some_and(|guard| {
-            guard.verifier.is_signed(&proof.certificate.key, PURPOSE, charge, signature)
+            charge.is_signed(&proof.certificate.key, signature, &guard.verifier)
         });
         if !is_signed {
             self.env.reject_forgery(ACCUSATION);
@@ -253,7 +253,6 @@ impl SwimCx<'_> {
     /// Gives up the members whose certificate does not count any more, and reports those whose
     /// certificate has expired since `reviewed_ms`. Each node does this by itself, so nothing is sent.
     pub(crate) fn expel_uncertified(&mut self, reviewed_ms: u64) {
-        self.swim.notices.push(MemberNotice::OwnStanding);
         if !self.env.requires_signatures() {
             return;
         }
@@ -316,12 +315,6 @@ pub(super) fn may_return(flaw: Flaw) -> bool {
     !matches!(flaw, Flaw::Revoked | Flaw::Forged)
 }
 
-/// What an accuser signs.
-fn charge(subject: NodeId, incarnation: u64, cause: Cause) -> Vec<u8> {
-    [&subject.0[..], &incarnation.to_le_bytes(), &[cause.code()]].concat()
-}
-
 const UNMET: (u64, Standing) = (0, Standing::Failed);
-const PURPOSE: &str = "accusation";
 const RECORD: &str = "a member record";
 const ACCUSATION: &str = "an accusation";

@@ -100,7 +100,7 @@ impl Peers {
 
     /// Fills a slot with a member and whether it is live. Returns its certificate if that is valid,
     /// and has other roles than the last one.
-    pub(super) fn set(
+    pub(crate) fn set(
         &mut self,
         slot: usize,
         member: Option<(Arc<Facts>, bool)>,
