@@ -64,3 +64,47 @@ fn later_freezes_cost_a_fraction_of_the_first() {
         assert!(costs[5..].iter().sum::<u64>() < costs[0], "seed {seed}: {costs:?}");
     }
 }
+
+#[test]
+fn freezes_that_cause_only_suspicions_are_damped_from_the_fourth() {
+    for seed in seeds(2) {
+        let mut world = cluster(seed, &[30], &Config::lan());
+        let rounds = [(); 8].map(|()| {
+            let before = bytes_sent(&world);
+            (0..9).for_each(|host| world.pause(host));
+            world.run_for(Duration::from_secs(10));
+            (0..9).for_each(|host| world.resume(host));
+            world.run_for(Duration::from_millis(100));
+            (world.view(29).failed(), bytes_sent(&world) - before)
+        });
+        let (failed, costs) = (rounds.map(|it| it.0), rounds.map(|it| it.1));
+        assert!(failed == [0, 0, 0, 0, 9, 9, 9, 9], "seed {seed}: {failed:?}");
+        assert!(costs[6] + costs[7] < costs[0], "seed {seed}: {costs:?}");
+
+        world.run_for(Duration::from_secs(6));
+        assert!(world.all_see_alive(30), "seed {seed}");
+    }
+}
+
+#[test]
+fn no_member_fails_if_all_keep_freezing() {
+    const MEMBERS: usize = 20;
+    for seed in seeds(sized(2, 4, 100)) {
+        // Each member runs for one second of ten, in turn or together.
+        for shifts in [1, 10] {
+            let mut world = cluster(seed, &[MEMBERS], &Config::lan());
+            (0..MEMBERS).for_each(|host| world.pause(host));
+            for second in 0..120 {
+                let running = (0..MEMBERS).filter(|host| host % shifts == second % 10);
+                running.clone().for_each(|host| world.resume(host));
+                world.run_for(Duration::from_secs(1));
+                running.for_each(|host| world.pause(host));
+            }
+
+            (0..MEMBERS).for_each(|host| world.resume(host));
+            world.run_for(Duration::from_secs(30));
+            let failed = &world.seen().first_failed;
+            assert!(failed.is_empty(), "seed {seed}, {shifts} shifts: {failed:?}");
+        }
+    }
+}

@@ -79,6 +79,7 @@ mod traces;
 mod tree;
 mod values;
 mod versions;
+mod warm_up;
 mod week;
 mod writers;
 mod zones;

@@ -50,13 +50,13 @@ fn a_pause_of_ten_seconds_causes_no_verdict() {
 }
 
 #[test]
-fn a_series_of_such_pauses_causes_no_verdict() {
+fn such_pauses_cause_no_verdict_unless_four_follow_without_a_rest() {
     for (case, mut world) in clusters(sized(1, 4, 50)) {
-        for _ in 0..6 {
+        for runs_ms in [1000, 1000, 5000, 1000, 1000, 1000] {
             world.pause(0);
             world.run_for(ms(10_000));
             world.resume(0);
-            world.run_for(ms(1000));
+            world.run_for(ms(runs_ms));
         }
         assert_eq!(verdicts_afterwards(&mut world), 0, "{case}");
     }

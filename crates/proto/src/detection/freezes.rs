@@ -1,6 +1,6 @@
 //! Notices that this process keeps freezing, with hardly any time to work in between.
 //!
-//! Each return would cost the whole cluster a refutation, and soon a suspicion and a verdict.
+//! Each return would cost the whole cluster a refutation, and soon another suspicion.
 
 use std::time::Duration;
 
@@ -8,7 +8,10 @@ use crate::base::time::Time;
 
 #[derive(Debug, Default)]
 pub(crate) struct Freezes {
-    in_a_row: u32,
+    /// The freezes in a row, before the last one, for which this node was accused. If all members
+    /// keep freezing, none runs long enough to accuse another.
+    accused_before: u32,
+    is_accused: bool,
     /// The row ends if the process runs until then.
     steady_at: Time,
 }
@@ -19,12 +22,17 @@ const STEADY_PERIODS: u32 = 3;
 
 impl Freezes {
     pub(crate) fn on_thawed(&mut self, lasted: Duration, probe_period: Duration, now: Time) {
-        let earlier = if now - lasted < self.steady_at { self.in_a_row } else { 0 };
-        self.in_a_row = earlier.saturating_add(1);
+        let accused = self.accused_before + u32::from(std::mem::take(&mut self.is_accused));
+        self.accused_before = if now - lasted < self.steady_at { accused } else { 0 };
         self.steady_at = now + probe_period * STEADY_PERIODS;
     }
 
-    pub(crate) fn expects_another(&self, now: Time) -> bool {
-        self.in_a_row > RETURNS_FREE && now < self.steady_at
+    pub(crate) fn on_accused(&mut self) {
+        self.is_accused = true;
+    }
+
+    /// Until when another freeze is likely, if it is.
+    pub(crate) fn expected_until(&self, now: Time) -> Option<Time> {
+        (self.accused_before >= RETURNS_FREE && now < self.steady_at).then_some(self.steady_at)
     }
 }

@@ -24,3 +24,4 @@ pub mod phi;
 pub mod probe;
 pub(crate) mod reach;
 pub mod suspicion;
+pub(crate) mod warm_up;

@@ -69,7 +69,7 @@ use crate::base::policy::LOGS;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
 use crate::detection::connection::WitnessKind;
-use crate::io::{Alarm, CommandError, Event, Input, Outbox, Stats};
+use crate::io::{Alarm, CommandError, Event, Input, Outbox, Output, Stats};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
@@ -256,6 +256,7 @@ impl Node {
         self.env.now = now;
         std::mem::swap(&mut self.env.out, out);
         self.detect_pause();
+        let is_silent = self.swim.silent_until(&self.env).is_some();
         self.replica.read_clock(now);
         self.gossip.refill_budget(now.mono);
         let is_push =
@@ -274,6 +275,7 @@ impl Node {
             }
             Input::Tick => {}
             _ if self.env.phase == Phase::Starting => self.handle_while_starting(input),
+            Input::Datagram { .. } | Input::Request { .. } if is_silent => {}
             Input::Datagram { from, sender, bytes } => self.on_datagram(from, sender, bytes),
             Input::Request { from, sender, id, bytes } => {
                 self.on_request(from, sender, id, bytes);
@@ -297,6 +299,9 @@ impl Node {
         self.swim.follow_silences(&self.env);
         if self.replica.has_synced() {
             self.swim.on_state_synced();
+        }
+        if is_silent {
+            self.env.out.items.retain(|output| !matches!(output, Output::Datagram { .. }));
         }
         std::mem::swap(&mut self.env.out, out);
     }

@@ -166,7 +166,7 @@ fn a_member_knows_that_it_lags_until_it_has_fetched_the_change() {
 }
 
 #[test]
-fn a_newcomer_is_not_synced_while_it_has_signatures_left_to_check() {
+fn a_newcomer_checks_all_signatures_of_its_source_before_it_is_synced_and_defers_none() {
     let mut world = start(1, &durable());
     let key = offer(&mut world, 0, "web");
     let mut trust = world.trust(0).unwrap().clone();
@@ -182,7 +182,7 @@ fn a_newcomer_is_not_synced_while_it_has_signatures_left_to_check() {
     }));
 
     let view = world.view(newcomer);
-    assert!(world.node(newcomer).stats().signatures_deferred > 0);
+    assert_eq!(world.node(newcomer).stats().signatures_deferred, 0);
     assert_eq!(view.verifier().unwrap().revocations().count(), 6000);
     assert!(has(&world, newcomer, SERVICES, &key));
 }

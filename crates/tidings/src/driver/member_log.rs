@@ -1,14 +1,27 @@
 //! Writes the changes of members to the log.
 
+use tidings_proto::View;
 use tidings_proto::io::{Member, MemberChange};
 
-pub(super) fn log_event(change: MemberChange, member: &Member) {
+/// A node that joins a larger cluster writes one line, instead of one for each member.
+const LISTED_MAX: usize = 20;
+
+pub(super) fn log_event(change: MemberChange, member: &Member, view: &View<'_>) {
     let (name, addr, text) = (&member.name, member.addr, change.as_str());
     match change {
         MemberChange::Failed => tracing::warn!(name, %addr, "{text}"),
         // Most updates concern reserved tags. The others get a line from `log_update`.
         MemberChange::Update => tracing::debug!(name, %addr, "{text}"),
+        MemberChange::Join if !view.synced() && view.alive() > LISTED_MAX => {
+            tracing::debug!(name, %addr, "{text}");
+        }
         _ => tracing::info!(name, %addr, "{text}"),
+    }
+}
+
+pub(super) fn log_joined(view: &View<'_>) {
+    if view.alive() > LISTED_MAX {
+        tracing::info!(alive = view.alive(), failed = view.failed(), "joined the cluster");
     }
 }
 

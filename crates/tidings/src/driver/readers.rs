@@ -57,7 +57,7 @@ impl Driver {
         self.attachments.iter_mut().for_each(|it| it.note(&event, self.identity.id));
         match &mut event {
             Event::Member { change, member } => {
-                super::member_log::log_event(*change, member);
+                super::member_log::log_event(*change, member, &self.core.view());
                 self.key_watch.member_changed();
                 hide_reserved_tags(Arc::make_mut(member));
             }
@@ -153,6 +153,9 @@ impl Driver {
         };
         self.readers.indexes.send_if_modified(|shown| std::mem::replace(shown, indexes) != indexes);
         let synced = view.synced();
-        self.readers.synced.send_if_modified(|shown| std::mem::replace(shown, synced) != synced);
+        let set = |shown: &mut bool| std::mem::replace(shown, synced) != synced;
+        if self.readers.synced.send_if_modified(set) && synced {
+            super::member_log::log_joined(&view);
+        }
     }
 }

@@ -36,6 +36,7 @@ pub(crate) struct Guard {
     /// The member that has sent the present input, if it is known, and its address.
     pub sender: (Option<Arc<Facts>>, SocketAddr),
     checks_left: usize,
+    check_cost: Duration,
     /// Whether a signature of the present input was left unchecked.
     pub has_deferred: bool,
     /// For each sender, until when its checks are paid for.
@@ -54,6 +55,7 @@ impl Guard {
             accepted_at: Time::ZERO,
             sender: (None, own),
             checks_left: 0,
+            check_cost: CHECK_COST,
             has_deferred: false,
             paid_until: BTreeMap::new(),
         }
@@ -67,7 +69,7 @@ impl Guard {
     /// Begins a packet.
     pub(crate) fn set_sender(&mut self, member: Option<Arc<Facts>>, from: SocketAddr) {
         (self.sender, self.checks_left) = ((member, from), CHECKS_PER_INPUT);
-        self.has_deferred = false;
+        (self.check_cost, self.has_deferred) = (CHECK_COST, false);
     }
 
     /// Why `require` refuses a member. This checks its signatures, unless that was done before.
@@ -129,10 +131,16 @@ impl Env {
         if has { Ok(()) } else { Err(CommandError::Role { role: role.as_str(), to }) }
     }
 
+    /// The present packet is a page that this node needs to join, and it asks for one at a time. So
+    /// only forgeries cost the sender. Otherwise a fast node would drop a part, and fetch it again.
+    pub(crate) fn waive_check_costs(&mut self) {
+        self.guard.iter_mut().for_each(|guard| guard.check_cost = Duration::ZERO);
+    }
+
     /// Whether the sender of the present packet may have one more signed thing checked.
     pub(crate) fn may_check(&mut self) -> bool {
         let Some(guard) = &mut self.guard else { return false };
-        let may = guard.checks_left > 0 && guard.charge(CHECK_COST, self.now.mono);
+        let may = guard.checks_left > 0 && guard.charge(guard.check_cost, self.now.mono);
         guard.checks_left -= usize::from(may);
         guard.has_deferred |= !may;
         self.stats.signatures_checked += u64::from(may);

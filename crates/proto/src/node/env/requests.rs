@@ -161,6 +161,12 @@ impl Env {
         self.asked.values().filter_map(dot)
     }
 
+    /// Whether a member of a cluster is sending this node its list, page by page.
+    pub(crate) fn is_list_arriving(&self) -> bool {
+        let mut asks = self.asked.values().map(|asked| &asked.ask);
+        asks.any(|ask| matches!(ask, RequestKind::Join { page: JoinPage::OfMember(_), .. }))
+    }
+
     /// Syncs with peers that this node started and that are still running.
     pub(crate) fn syncs(&self) -> usize {
         self.asked.values().filter(|asked| asked.ask.is_sync()).count()

@@ -352,6 +352,7 @@ impl LifecycleCx<'_> {
             JoinPage::OfMember(cursor) => (cursor, PeerState::Synced),
         };
 
+        self.env.waive_check_costs();
         let end = self.swim().take_member_page(body, Source::Joining, cursor, |_| {})?;
         match end.next {
             Some(next) => self.request_next_page(attempt, peer, state, next),

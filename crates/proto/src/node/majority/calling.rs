@@ -192,6 +192,10 @@ impl MajorityCx<'_> {
         if calling.count_at <= now {
             calling.count_after = now + self.env.config.probe_period;
             self.begin_round(Request::Count);
+        } else if self.swim.awaits_list() {
+            // With half of the list, it would have a majority, and remove the other half as missing.
+            calling.change_after = now + self.env.config.tick;
+            self.plan_calls();
         } else if calling.change_at <= now && self.majority.keeper.roll().exists() {
             self.prepare();
         } else if self.majority.calling.change_at <= now {

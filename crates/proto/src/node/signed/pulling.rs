@@ -318,6 +318,10 @@ impl SignedCx<'_> {
     pub(crate) fn on_response(&mut self, lane: PullLane, body: Option<&[u8]>) -> Decoded<()> {
         let Some(mut pull) = self.signed.pulls.running.remove(&lane) else { return Ok(()) };
         pull.failures = if body.is_some() { 0 } else { pull.failures + 1 };
+        if pull.occasion == Occasion::Timer && !self.signed.is_synced() {
+            self.env.waive_check_costs();
+        }
+
         let read = match body {
             Some(body) if pull.asked.is_empty() => self.read_roots(&mut pull, body),
             Some(body) => self.read_blobs(&mut pull, body),

@@ -11,7 +11,7 @@ use crate::membership::facts::Facts;
 use crate::membership::flaps::Flaps;
 use crate::membership::record::Standing;
 use crate::membership::table::{ME, Slot, name_hash};
-use crate::node::env::Env;
+use crate::node::env::{Env, Phase};
 use crate::node::gossip::rates::Limit;
 use crate::node::swim::{Swim, SwimCx};
 
@@ -132,6 +132,17 @@ impl Swim {
         self.held_back.keys().copied().filter(is_flapping).chain(lossy)
     }
 
+    /// Until when this node acts as if it were still frozen, because it will probably freeze again at
+    /// once. Any packet would put off its verdict. With a policy it never does, because the others
+    /// may then have to stop owning while they list it. Neither does a node that leaves.
+    pub(crate) fn silent_until(&self, env: &Env) -> Option<Time> {
+        self.freezes.expected_until(env.now.mono).filter(|_| {
+            env.phase == Phase::Running
+                && env.config.split_policy == SplitPolicy::None
+                && !env.config.flap_half_life.is_zero()
+        })
+    }
+
     pub(crate) fn is_suppressed(&self, slot: Slot, env: &Env) -> bool {
         let flaps = &self.flaps;
         let name = || name_hash(&self.table.facts(slot).name);
@@ -142,14 +153,6 @@ impl Swim {
 }
 
 impl SwimCx<'_> {
-    /// Whether this node lets a verdict stand, because it will probably freeze again at once. With
-    /// a policy it does not, because the others may then have to stop owning while they list it.
-    pub(super) fn delays_own_return(&self) -> bool {
-        self.swim.freezes.expects_another(self.env.now.mono)
-            && self.env.config.split_policy == SplitPolicy::None
-            && !self.env.config.flap_half_life.is_zero()
-    }
-
     pub(crate) fn on_flap(&mut self, slot: Slot, flap: Flap) {
         let is_planned = flap == Flap::Planned;
         self.env.stats.flaps += 1;

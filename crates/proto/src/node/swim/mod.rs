@@ -102,6 +102,7 @@ use crate::detection::message::{Fingerprints, put_accusation, put_verdict};
 use crate::detection::pairing::Pairing;
 use crate::detection::probe::{Probes, Purpose};
 use crate::detection::reach::Reach;
+use crate::detection::warm_up::WarmUp;
 use crate::flow;
 use crate::flow::aimd::SyncPace;
 use crate::io::{CommandError, JoinFailure, MemberChange};
@@ -134,6 +135,7 @@ pub(crate) struct Swim {
     table: Table,
     facts: FactStore,
     incarnation: u64,
+    returned_at: u64,
     rng_probe: Rng,
     probes: Probes,
     next_probe: Time,
@@ -166,6 +168,7 @@ pub(crate) struct Swim {
     retired_after_leave: BTreeSet<NodeId>,
     joint_losses: JointLosses,
     freezes: Freezes,
+    warm_up: WarmUp,
     forgetting: Forgetting,
     seeds: Vec<Seed>,
     seed_turn: SeedTurn,
@@ -263,6 +266,7 @@ impl Swim {
             table: Table::new(key, facts.intern(own), precedence),
             facts,
             incarnation: precedence.incarnation,
+            returned_at: precedence.incarnation,
             rng_probe,
             probes: Probes::new(Rng::fork(seed, "probe numbers").u32() as u16),
             next_probe: first,
@@ -289,6 +293,7 @@ impl Swim {
             retired_after_leave: BTreeSet::new(),
             joint_losses: JointLosses::default(),
             freezes: Freezes::default(),
+            warm_up: WarmUp::default(),
             forgetting: Forgetting::default(),
             seeds: Vec::new(),
             seed_turn: SeedTurn { next: 0, countdown: config.seed_every },

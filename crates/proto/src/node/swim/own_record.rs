@@ -40,6 +40,7 @@ impl SwimCx<'_> {
             Standing::Failed => self.refute_accusers(record.incarnation, &record.accusers),
             _ => self.refute(record.incarnation),
         }
+        self.swim.note_own_verdict(record.incarnation);
     }
 
     /// Gossips this node's record at its current incarnation.

@@ -209,7 +209,14 @@ impl SwimCx<'_> {
         if probe.purpose == Purpose::Round && !self.has_moved(&probe) {
             self.doubt_self(&probe);
         }
-        self.conclude(&probe, probe.purpose.plan().silence, probe.cause_of_silence());
+        if !self.excuses(&probe) {
+            self.conclude(&probe, probe.purpose.plan().silence, probe.cause_of_silence());
+        }
+    }
+
+    /// Whether the target is up, and may only be as busy with its start as this node is.
+    fn excuses(&self, probe: &Probe) -> bool {
+        probe.is_connected && probe.purpose.plan().accuses() && self.swim.warm_up.lasts()
     }
 
     /// A regular probe has failed. If its helpers were silent too, the fault may be this node's.
@@ -224,7 +231,7 @@ impl SwimCx<'_> {
             || probe.nacks > 0 && self.swim.has_clear_view();
         self.swim.health.probe_failed(helpers, if is_excused { helpers } else { probe.nacks });
         self.swim.health.found_silent(probe.target);
-        if probe.nacks < helpers {
+        if probe.nacks < helpers && !self.excuses(probe) {
             self.begin_sweep(probe.cause_of_silence());
         }
     }

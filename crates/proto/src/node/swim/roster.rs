@@ -64,6 +64,7 @@ impl Swim {
         }
         if let Some(known) = live {
             self.table.insert_known(known.members(), now, &mut self.rng_probe);
+            self.warm_up.end();
         }
     }
 
@@ -166,6 +167,7 @@ impl SwimCx<'_> {
     /// This node has the state of its cluster now, and so may remember the members.
     pub(crate) fn on_synced(&mut self) {
         self.swim.synced = true;
+        self.swim.warm_up.on_synced();
         for slot in [self.swim.table.live(), self.swim.table.lost()].concat() {
             self.persist_member(slot, true);
         }

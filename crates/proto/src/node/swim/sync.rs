@@ -103,8 +103,8 @@ impl SwimCx<'_> {
         {
             return;
         }
-        if self.delays_own_return() {
-            return; // the lists must differ until this node refutes its verdict
+        if self.env.is_list_arriving() {
+            return; // a sync would fetch the rest a second time, and gossip it as news
         }
         if self.swim.awaits_list() && self.swim.unmet.len() > 0 {
             return; // new nodes sync, because nothing else shows them who has the lowest id
@@ -231,7 +231,7 @@ impl SwimCx<'_> {
     pub(crate) fn put_members_page(&mut self, digest: &MemberDigest, out: &mut Vec<u8>) {
         let buckets = digest.fingerprints.len();
         let all = buckets == 1 && digest.fingerprints[0] == 0;
-        if !all && self.delays_own_return() {
+        if !all && self.env.is_list_arriving() {
             return; // an empty response means "ask again later"
         }
 

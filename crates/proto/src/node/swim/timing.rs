@@ -15,6 +15,7 @@ impl SwimCx<'_> {
         if self.swim.next_contact <= now {
             self.swim.next_contact = now + self.env.config.probe_period;
             self.swim.announcement_requests = RECALLS_MAX;
+            self.review_warm_up();
             self.dismiss_agreed_losses();
             self.review_start();
             self.recontact_lost();
@@ -25,6 +26,13 @@ impl SwimCx<'_> {
             self.review_obstacles();
             self.review_loss();
             self.review_tags();
+        }
+    }
+
+    fn review_warm_up(&mut self) {
+        match self.swim.has_clear_view() {
+            true => self.swim.warm_up.end(),
+            false => self.swim.warm_up.on_period(),
         }
     }
 
@@ -49,13 +57,17 @@ impl SwimCx<'_> {
         self.env.stats.probes_voided += self.swim.probes.void() as u64;
         self.swim.health.on_suspected();
         self.swim.judge.on_pause(now + self.env.config.probe_period * 2);
-        self.swim.heartbeats.counters.listen_from(now);
         self.swim.sweeper.cancel();
         self.swim.loss.cancel();
-        // A shorter pause causes no verdict, but a late refutation after it would.
-        if lasted > self.timeouts().paused + self.env.config.probe_period {
+        // Shorter pauses are common in a fleet that lacks CPU time, and damping would fail them all.
+        if lasted > self.timeouts().min {
             self.swim.freezes.on_thawed(lasted, self.env.config.probe_period, now);
         }
+
+        // While it reads no answers, it would accuse those whom it probes.
+        let listens_at = self.swim.silent_until(self.env).unwrap_or(now);
+        self.swim.heartbeats.counters.listen_from(listens_at);
+        self.swim.next_probe = self.swim.next_probe.max(listens_at);
     }
 
     pub(crate) fn on_new_settings(&mut self, older: &Config) {

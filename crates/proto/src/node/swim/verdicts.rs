@@ -27,6 +27,19 @@ use crate::node::swim::{Swim, SwimCx};
 pub(crate) const INCARNATION_JUMP: u64 = 1 << 20;
 
 impl Swim {
+    /// The incarnation with which this node has last returned, at its start or after a verdict.
+    pub(crate) fn returned_at(&self) -> u64 {
+        self.returned_at
+    }
+
+    /// A member has taken this node for gone. That also counts if the node has refuted the suspicion
+    /// first, as it does when it reads its packets after a long pause.
+    pub(super) fn note_own_verdict(&mut self, incarnation: u64) {
+        if (self.returned_at..self.incarnation).contains(&incarnation) {
+            self.returned_at = self.incarnation;
+        }
+    }
+
     pub(super) fn timeouts(&self, config: &Config) -> Timeouts {
         let min = flow::suspicion_min(config, self.table.size());
         // Members that could confirm a suspicion: all except this node and the suspect.
@@ -116,7 +129,11 @@ impl SwimCx<'_> {
         via: Source,
         from: SocketAddr,
     ) -> Handled {
-        let (slot, accusers) = match self.resolve_accusation(accusation, from) {
+        let resolved = self.resolve_accusation(accusation, from);
+        if accusation.subject == self.env.id.short() {
+            self.swim.note_own_verdict(accusation.incarnation);
+        }
+        let (slot, accusers) = match resolved {
             Ok(resolved) => resolved,
             Err(handled) => return handled,
         };
@@ -243,13 +260,15 @@ impl SwimCx<'_> {
     fn refute_in_full(&mut self, incarnation: u64) {
         if self.raise_incarnation(incarnation) {
             self.announce(Standing::Alive);
+            self.swim.note_own_verdict(incarnation);
         }
     }
 
     fn raise_incarnation(&mut self, incarnation: u64) -> bool {
-        if self.delays_own_return() {
+        if self.swim.silent_until(self.env).is_some() {
             return false; // every ping and ack repeats the verdict, so it is refuted later
         }
+        self.swim.freezes.on_accused();
         if incarnation > self.swim.incarnation.saturating_add(INCARNATION_JUMP) {
             self.env.stats.record_incarnation_jump += 1;
             return false;
