@@ -1,5 +1,7 @@
 //! Who is in the cluster: the member list, and the changes that happen to it.
 
+mod tag_groups;
+
 use std::sync::Arc;
 
 pub use tidings_proto::base::id::InvalidNodeId;
@@ -9,6 +11,9 @@ pub use tidings_proto::io::{
 };
 use tidings_proto::membership::facts::PROTOCOL;
 pub use tidings_proto::{ConnectionState, NodeId};
+
+#[doc(hidden)]
+pub use self::tag_groups::{TagGroup, TagGroups};
 
 /// The members that a node knew at one moment, itself included, sorted by name. Members that have
 /// failed or left stay in the list for [`Config::member_retention`](crate::Config).

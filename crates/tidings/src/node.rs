@@ -114,6 +114,13 @@ impl Node {
         self.handle.members()
     }
 
+    /// Reads the members by their reserved tags. The node waits meanwhile, so `read` must be brief,
+    /// and must not use the node.
+    #[doc(hidden)]
+    pub fn with_tag_groups<R>(&self, read: impl FnOnce(&crate::members::TagGroups) -> R) -> R {
+        read(&crate::mutex::locked(&self.shared().mirror.tag_groups))
+    }
+
     /// Whether this node may speak for its cluster. While it is isolated, its data may be old, and
     /// waits for other members fail. This does not wait either.
     pub fn connection(&self) -> ConnectionState {

@@ -42,6 +42,7 @@ mod sites;
 mod spectrum;
 mod strong;
 mod support;
+mod tag_groups;
 mod testing;
 mod traits;
 mod transports;

@@ -22,7 +22,7 @@ pub(super) async fn signatures(
     State(app): State<Arc<App>>,
     query: Query,
 ) -> Result<Response, ApiError> {
-    json(&report(&app).await?, query.pretty())
+    json(&report(&app, &app.node.signatures().await?), query.pretty())
 }
 
 /// The part for the status. `None` if signatures are off.
@@ -30,7 +30,14 @@ pub(super) async fn summary(app: &App) -> Result<Option<api::Signatures>, ApiErr
     if !app.about.signs {
         return Ok(None);
     }
-    Ok(Some(api::Signatures { members: None, documents: None, ..report(app).await? }))
+
+    let mut status = app.node.signature_summary().await?;
+    match status.mode {
+        // It compares the services with the certificates of all members.
+        Signatures::Warn => status = app.node.signatures().await?,
+        _ => status.revoked = app.node.revoked_names().await?,
+    }
+    Ok(Some(api::Signatures { members: None, documents: None, ..report(app, &status) }))
 }
 
 /// Name, description and value of each gauge. Without signatures there is none.
@@ -38,7 +45,7 @@ pub(super) async fn gauges(app: &App) -> Result<Vec<(&'static str, &'static str,
     if !app.about.signs {
         return Ok(Vec::new());
     }
-    let status = app.node.signatures_without_revoked().await?;
+    let status = app.node.signature_summary().await?;
     let expires_ms = status.certificate.map_or(0, |it| api::Certificate::of(&it).expires_ms);
     Ok(vec![
         (
@@ -87,17 +94,12 @@ pub(super) async fn publish(
     json(&api::Version { keyspace, version, keys }, query.pretty())
 }
 
-async fn report(app: &App) -> Result<api::Signatures, ApiError> {
-    let status = app.node.signatures().await?;
+fn report(app: &App, status: &SignatureStatus) -> api::Signatures {
     let unlisted_services = match status.mode {
-        Signatures::Warn => unlisted(&status, &app.catalog),
+        Signatures::Warn => unlisted(status, &app.catalog),
         _ => Vec::new(),
     };
-    Ok(api::Signatures {
-        unlisted_services,
-        has_setup: app.has_setup,
-        ..api::Signatures::of(&status)
-    })
+    api::Signatures { unlisted_services, has_setup: app.has_setup, ..api::Signatures::of(status) }
 }
 
 fn unlisted(status: &SignatureStatus, catalog: &Catalog) -> Vec<api::Unlisted> {

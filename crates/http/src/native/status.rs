@@ -33,8 +33,9 @@ pub(super) async fn status(
     query: Query,
 ) -> Result<Response, ApiError> {
     let verdict = Some(super::verdict::current(&app).await?);
-    let read = |view: &View<'_>, stats: &Stats| {
-        (of_node(view, stats), stats.datagrams_sent, stats.datagrams_received)
+    let suppressed = app.node.members().iter().filter(|member| member.suppressed).count();
+    let read = move |view: &View<'_>, stats: &Stats| {
+        (of_node(view, stats, suppressed), stats.datagrams_sent, stats.datagrams_received)
     };
     let (of_node, sent, received) = app.node.query(read).await?;
     let (sent, received) = app.samples.datagrams_per_second(sent, received);
@@ -73,13 +74,12 @@ pub(super) async fn status(
 }
 
 /// The part of the status that the core knows.
-fn of_node(view: &View<'_>, stats: &Stats) -> api::Status {
+fn of_node(view: &View<'_>, stats: &Stats, suppressed: usize) -> api::Status {
     let mut me = view.me();
     releases::take(&mut me); // the status has it as `version`
     let (alive, failed, left) = view.counts();
     let (live, deleted) = view.entry_counts();
     let (members, state) = view.fingerprints();
-    let suppressed = view.members().filter(|member| member.suppressed).count();
     let connection = match view.connection() {
         ConnectionState::Joining => api::Connection::Joining,
         ConnectionState::Connected => api::Connection::Connected,

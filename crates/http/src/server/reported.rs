@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tidings::{Node, Status, Stopped};
-use tidings_proto::View;
+use tidings::{Node, Stopped};
 use tidings_server::api::verdict::Problem;
 use tidings_server::verdict::{Report, announced};
 use tokio::sync::Mutex;
@@ -61,16 +60,6 @@ impl Reported {
     }
 }
 
-/// The name of each live member that has this tag, and its value.
-pub(crate) fn live_tags<'a>(
-    view: &View<'a>,
-    tag: &'a str,
-) -> impl Iterator<Item = (&'a str, &'a str)> {
-    let live =
-        view.tag(tag).filter(|(_, status, _)| matches!(status, Status::Alive | Status::Suspect));
-    live.filter_map(|(name, _, value)| Some((name, value?)))
-}
-
 /// `None` if the member gives no answer that this release can read.
 pub(crate) async fn inquire<T: DeserializeOwned>(
     node: &Node,
@@ -87,16 +76,17 @@ pub(crate) async fn inquire<T: DeserializeOwned>(
 
 /// Those of the other members, by name.
 async fn problem_tags(node: &Node) -> Result<Vec<(String, String)>, Stopped> {
-    let owned = |(name, tag): (&str, &str)| (name.to_owned(), tag.to_owned());
-    let tags = node.query(move |view, _| {
+    let silent = node.query(|view, _| {
         // Where the tag may not fit, its absence says nothing, so that member is asked too.
         let crowded = view.crowded_members(announced::RECORD_BYTES_MAX);
         let silent = crowded.filter(|facts| !facts.tags.contains_key(announced::TAG));
-        let silent = silent.map(|facts| (&*facts.name, ""));
-        Vec::from_iter(live_tags(view, announced::TAG).chain(silent).map(owned))
+        Vec::from_iter(silent.map(|facts| (facts.name.to_string(), String::new())))
     });
 
-    let mut tags = tags.await?;
+    let mut tags = silent.await?;
+    node.with_tag_groups(|groups| {
+        tags.extend(groups.live_tags(announced::TAG).map(|(name, tag)| (name.into(), tag.into())));
+    });
     tags.retain(|(name, _)| name != node.name());
     tags.sort();
     Ok(tags)

@@ -1,6 +1,7 @@
 //! The member table: finds members by identity or name in O(1), and keeps lists of live and lost
 //! peers and the fingerprint of the membership.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -145,12 +146,12 @@ pub struct Table {
     index: u64,
     /// Increases when the live members or their places change.
     layout: u64,
-    /// The slots of the latest changes, as a ring.
-    changes: [Slot; CHANGES_KEPT],
+    /// The slots of the latest changes. A reader that is further behind reads all slots.
+    changes: VecDeque<Slot>,
 }
 
-/// Changes whose slot the table remembers. A reader that is further behind reads all slots.
-const CHANGES_KEPT: usize = 32;
+/// A page of members has fewer. Otherwise the readers would copy the whole table for each page.
+const CHANGES_KEPT: usize = 2048;
 
 /// The slot of the node itself.
 pub const ME: Slot = 0;
@@ -174,7 +175,7 @@ impl Table {
             fingerprint: Fingerprint::default(),
             index: 1,
             layout: 0,
-            changes: [ME; CHANGES_KEPT],
+            changes: VecDeque::new(),
         };
         table.occupy(me, precedence, Time::ZERO);
         let mine = table.fingerprint_of(ME);
@@ -210,8 +211,9 @@ impl Table {
             let slot = self.occupy(Arc::clone(&member.facts), member.precedence, now);
             self.fingerprint += member.fingerprint;
             self.enlist_live(slot, rng);
-            self.record_change(slot);
+            self.index += 1;
         }
+        self.changes.clear();
     }
 
     /// Raises the incarnation of a live member that stays live and has the same facts.
@@ -314,7 +316,10 @@ impl Table {
 
     /// Records that users see something else in this slot now.
     pub(crate) fn record_change(&mut self, slot: Slot) {
-        self.changes[self.index as usize % CHANGES_KEPT] = slot;
+        if self.changes.len() >= self.summaries.len().min(CHANGES_KEPT) {
+            self.changes.pop_front();
+        }
+        self.changes.push_back(slot);
         self.index += 1;
     }
 
@@ -560,12 +565,9 @@ impl Table {
     /// The slots that may have changed since the table had this index, including those that are
     /// free now. For the index 0, these are all slots.
     pub fn changed_since(&self, index: u64) -> impl Iterator<Item = Slot> + '_ {
-        let remembered = self.index - index <= CHANGES_KEPT as u64;
-        let range = if remembered { index..self.index } else { 0..self.summaries.len() as u64 };
-        range.map(move |at| match remembered {
-            true => self.changes[at as usize % CHANGES_KEPT],
-            false => at as Slot,
-        })
+        let first = self.changes.len().checked_sub((self.index - index) as usize);
+        let remembered = self.changes.range(first.unwrap_or(self.changes.len())..).copied();
+        remembered.chain(0..if first.is_some() { 0 } else { self.slots_end() })
     }
 
     /// Whether users see a member in this slot.

@@ -144,7 +144,7 @@ impl Node {
             self.replica().keep_house();
             self.transfers.drop_abandoned(now);
             self.lifecycle().remove_unmet();
-            self.signed.iter_mut().for_each(|signed| signed.review_soon());
+            self.signed.iter_mut().for_each(|signed| signed.keep_house());
             self.deliver_notices();
         }
         if self.has_documents() {
@@ -214,6 +214,10 @@ impl Node {
         let gone = match *notice {
             MemberNotice::Added(slot) if table.in_use(slot) => table.id(slot),
             MemberNotice::Down(id) => id,
+            // Its services may have no author any more.
+            MemberNotice::Removed(_) => {
+                return self.signed.iter_mut().for_each(|signed| signed.doubt_from(0));
+            }
             MemberNotice::MayWrite(_) | MemberNotice::Warns => {
                 // The member may be in `warn`, and lack what only signed state has.
                 let now = self.env.now.mono;

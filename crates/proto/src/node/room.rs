@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{Node, View};
 use crate::base::policy::{MEMBER_KEYS, SERVICES};
 use crate::membership::facts::{Facts, RecordRoom};
-use crate::state::memory::{MemoryBudget, ProcessMemory, of_plain};
+use crate::state::memory::{MemoryBudget, ProcessMemory};
 use crate::state::room::{CATALOG, Occupancy};
 
 /// What one keyspace takes on this node.
@@ -83,12 +83,15 @@ impl<'a> View<'a> {
             }
         }
 
-        for document in self.documents() {
-            let content = &document.content;
-            let (bytes, writers) = found.entry(document.root.keyspace().clone()).or_default();
-            *bytes += content.bytes();
-            *writers.entry(document.root.subject.author.to_string()).or_default() +=
-                content.bytes() + content.key_count() * of_plain(0);
+        for (keyspace, size) in self.node.signed.iter().flat_map(|signed| signed.sizes()) {
+            let (bytes, writers) = found.entry(keyspace.clone()).or_default();
+            *bytes += size.bytes;
+            let mut unnamed = size.memory;
+            for (memory, author) in size.authors.iter().rev().take(WRITERS_NAMED) {
+                *writers.entry(author.to_string()).or_default() += memory;
+                unnamed -= memory;
+            }
+            *writers.entry(String::new()).or_default() += unnamed;
         }
 
         for member in self.member_keys_since(0) {
@@ -102,7 +105,7 @@ impl<'a> View<'a> {
             // Signed items also take memory in the catalog, which no single document accounts for.
             let signed = self.node.replica.store().signed_memory(&keyspace);
             let memory = signed.max(writers.values().sum());
-            writers.remove(""); // a protected keyspace has no single author
+            writers.remove(""); // the smaller authors, or a protected keyspace
             let mut writers = Vec::from_iter(writers);
             writers.sort_by_key(|(_, memory)| Reverse(*memory));
             writers.truncate(WRITERS_NAMED);

@@ -663,6 +663,12 @@ impl<'a> View<'a> {
         self.node.swim.is_synced() && self.node.env.phase != Phase::Starting && has_documents
     }
 
+    /// Whether this node is joining, and has only a part of the members so far.
+    #[doc(hidden)]
+    pub fn is_list_arriving(&self) -> bool {
+        !self.node.swim.is_synced() && self.node.env.is_list_arriving()
+    }
+
     /// The bytes of all responses since the start, while a long transfer is under way.
     #[doc(hidden)]
     pub fn bytes_fetched(&self) -> Option<u64> {

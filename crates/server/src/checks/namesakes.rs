@@ -13,14 +13,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(super) fn warnings(node: &Node) -> BTreeSet<String> {
     let (catalog, members) = (node.catalog(), node.members());
     let present = members.iter().filter(|member| member.status != Status::Left);
-    let hosts = present.filter_map(|member| catalog.external_host(&member.name));
+    let hosts = catalog.external_hosts_named(present.map(|member| &*member.name));
     let warning = |name: &str| {
         let todo = "deregister the external node, and register it under another name";
         format!(
             "external node {name:?} has the name of a member, which lookups find instead: {todo}"
         )
     };
-    hosts.map(|host| warning(&host.name)).collect()
+    hosts.iter().map(|host| warning(&host.name)).collect()
 }
 
 /// Logs each warning when it begins to apply, until the node stops.

@@ -61,15 +61,18 @@ pub fn among<'a>(members: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Diffe
         .collect()
 }
 
-/// The value that more than half of the `live` members announce for this setting.
+/// The value that more than half of the members announce for this setting. `tags` has each tag of
+/// the live members, and how many have it.
 pub fn value_of_most<'a>(
     key: &str,
-    tags: impl Iterator<Item = &'a str>,
-    live: usize,
+    tags: impl Iterator<Item = (&'a str, usize)>,
 ) -> Option<&'a str> {
-    let mut counts = BTreeMap::<&str, usize>::new();
-    for (_, value) in tags.flat_map(pairs).filter(|(announced, _)| *announced == key) {
-        *counts.entry(value).or_default() += 1;
+    let (mut counts, mut live) = (BTreeMap::<&str, usize>::new(), 0);
+    for (tag, members) in tags {
+        live += members;
+        if let Some((_, value)) = pairs(tag).find(|(announced, _)| *announced == key) {
+            *counts.entry(value).or_default() += members;
+        }
     }
     counts.into_iter().find(|(_, count)| 2 * count > live).map(|(value, _)| value)
 }

@@ -60,6 +60,11 @@ impl Gaps {
         }
         gaps
     }
+
+    pub fn is_empty(&self) -> bool {
+        let lists = [&self.unapplied, &self.allowing, &self.unchecked, &self.tokenless];
+        lists.iter().all(|names| names.is_empty())
+    }
 }
 
 pub(super) fn problems(gaps: &Gaps) -> [Option<Problem>; 4] {

@@ -84,6 +84,21 @@ fn a_forgotten_member_signs_anew_after_a_restart_or_a_cut() {
 }
 
 #[test]
+fn a_member_signs_anew_after_a_verdict_but_not_after_a_suspicion() {
+    for (seconds, signs_anew) in [(4, false), (20, true)] {
+        let (mut world, _) = with_a_service();
+        let version = world.view(0).document_version(SERVICES, "n4");
+        world.pause(AUTHOR);
+        world.run_for(seconds * SECOND);
+        world.resume(AUTHOR);
+        world.run_for(5 * SECOND);
+
+        assert!(world.node(AUTHOR).stats().refutations_own > 0);
+        assert_eq!(world.view(0).document_version(SERVICES, "n4") > version, signs_anew);
+    }
+}
+
+#[test]
 fn a_forgotten_member_returns_from_an_old_copy_of_its_disk() {
     let (mut world, _) = with_a_service();
     let backup = world.back_up(AUTHOR);
@@ -179,4 +194,29 @@ fn is_stored(world: &World, host: usize, key: &[u8]) -> bool {
 
 fn comparisons(world: &World) -> u64 {
     world.up().map(|host| world.node(host).stats().signed_syncs).sum()
+}
+
+#[test]
+fn the_counted_size_of_the_services_is_that_of_all_documents() {
+    let check = |world: &World, documents: usize| {
+        let view = world.view(0);
+        let held = Vec::from_iter(view.documents().filter(|it| **it.root.keyspace() == *SERVICES));
+        let counted = &view.keyspace_uses()[SERVICES];
+        assert_eq!(held.len(), documents);
+        assert_eq!(counted.bytes, held.iter().map(|it| it.content.bytes()).sum::<usize>());
+        Vec::from_iter(counted.writers.iter().map(|(name, _)| name.clone()))
+    };
+
+    let (mut world, _) = with_a_service();
+    for author in 0..=AUTHOR {
+        (0..=author).for_each(|number| drop(offer(&mut world, author, &number.to_string())));
+    }
+    world.run_for(15 * SECOND);
+    assert_eq!(check(&world, 5), ["n4", "n3", "n2"]);
+
+    leave_and_be_forgotten(&mut world);
+    assert_eq!(check(&world, 4), ["n3", "n2", "n1"]);
+    world.crash(0);
+    world.restart(0);
+    assert_eq!(check(&world, 4), ["n3", "n2", "n1"]);
 }

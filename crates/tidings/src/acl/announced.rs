@@ -1,9 +1,6 @@
 //! What the members announce about their checks of tokens.
 
-use tidings_proto::View;
-use tidings_proto::io::Status;
-
-use crate::members::{STORE_TAG, VOTER_TAG};
+use crate::members::{STORE_TAG, TagGroups, VOTER_TAG};
 
 /// The tag in which an agent announces how it checks tokens.
 pub const TAG: &str = ".tokens";
@@ -19,12 +16,13 @@ pub struct Announced<'a> {
     pub tag: Option<&'a str>,
 }
 
-/// All live members, this one included.
-pub fn announced<'a>(view: &View<'a>) -> impl Iterator<Item = Announced<'a>> {
-    let offers = view.tag(VOTER_TAG).zip(view.tag(STORE_TAG));
-    view.tag(TAG).zip(offers).filter_map(|((name, status, tag), (voter, store))| {
-        let keeps_data = voter.2.or(store.2).is_some();
-        let is_live = matches!(status, Status::Alive | Status::Suspect);
-        is_live.then_some(Announced { name, keeps_data, tag })
-    })
+/// The live members by name, this one included, but at most `alike_max` with the same tags.
+pub fn announced(groups: &TagGroups, alike_max: usize) -> Vec<Announced<'_>> {
+    let mut members = Vec::from_iter(groups.live().flat_map(|group| {
+        let (tag, keeps_data) =
+            (group.tag(TAG), group.tag(VOTER_TAG).or(group.tag(STORE_TAG)).is_some());
+        group.names().rev().take(alike_max).map(move |name| Announced { name, keeps_data, tag })
+    }));
+    members.sort_by_key(|member| member.name);
+    members
 }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::Driver;
 use crate::host::disk::LastKey;
 use crate::members::Status;
+use crate::mutex::locked;
 use crate::transport::secure::keyring::{KeyId, Keyring, PLAIN};
 use crate::transport::secure::packet::Dropped;
 use crate::transport::secure::{KEYS_TAG, KeyStatus, Rekeyed};
@@ -197,7 +198,12 @@ impl Driver {
         match request {
             KeyRequest::Status(reply) => {
                 let foreign = self.key_watch.foreign.filter(|_| cut_off);
-                let _ = reply.send(self.security.status(view.tag(KEYS_TAG), foreign)); // nobody waits
+                let groups = locked(&self.readers.mirror.shared.tag_groups);
+                let holders = groups.iter().flat_map(|group| {
+                    let held = group.tag(KEYS_TAG);
+                    group.names().map(move |name| (name, group.status(), held))
+                });
+                let _ = reply.send(self.security.status(holders, foreign)); // nobody waits
             }
             KeyRequest::Replace { keyring, force, reply } => {
                 let me = view.me().name;

@@ -18,13 +18,14 @@ use super::changes::ChangeQueue;
 use super::flag::Flag;
 use super::member_keys::MemberKeysCopy;
 use super::prefixes::WatchedPrefixes;
-use crate::members::{Members, hide_reserved_tags};
+use crate::members::{Members, TagGroups, hide_reserved_tags};
 use crate::mutex::locked;
 
 /// The readers' side. No code of the program runs while a lock is held.
 #[derive(Debug, Default)]
 pub(crate) struct Mirror {
     members: Mutex<Members>,
+    pub(crate) tag_groups: Mutex<TagGroups>,
     flags: Mutex<BTreeMap<String, Arc<Flag>>>,
     pub(crate) keys: ChangeQueue,
     pub(crate) prefixes: Arc<WatchedPrefixes>,
@@ -96,9 +97,10 @@ impl MirrorWriter {
     /// Copies everything, because the core was started or replaced.
     pub(crate) fn restart(&mut self, view: &View<'_>, attachments: &mut [Box<dyn Attachment>]) {
         (self.slots, self.member_index) = (Vec::new(), 0);
-        let mut members = Members::default();
-        self.copy_members(view, &mut members, attachments);
+        let (mut members, mut groups) = Default::default();
+        self.copy_members(view, (&mut members, &mut groups), attachments);
         *locked(&self.shared.members) = members;
+        *locked(&self.shared.tag_groups) = groups;
         self.copy_all_flags(view);
         self.shared.keys.restart(view);
         self.shared.prefixes.restart(view);
@@ -124,7 +126,11 @@ impl MirrorWriter {
     ) {
         if view.member_index() != self.member_index {
             let shared = self.shared.clone();
-            let updated = self.copy_members(view, &mut locked(&shared.members), attachments);
+            let updated = self.copy_members(
+                view,
+                (&mut locked(&shared.members), &mut locked(&shared.tag_groups)),
+                attachments,
+            );
             updated.iter().for_each(|(old, new)| super::member_log::log_update(old, new));
         }
         self.copy_member_keys(view);
@@ -151,7 +157,7 @@ impl MirrorWriter {
     fn copy_members(
         &mut self,
         view: &View<'_>,
-        members: &mut Members,
+        (members, groups): (&mut Members, &mut TagGroups),
         attachments: &mut [Box<dyn Attachment>],
     ) -> Vec<(Arc<Member>, Arc<Member>)> {
         let mut updated = Vec::new();
@@ -163,6 +169,7 @@ impl MirrorWriter {
             }
             #[cfg(feature = "consensus")]
             self.shared.copy_roles(view, [self.slots[slot].as_deref(), member.as_ref()]);
+            groups.set(slot, member.as_ref());
             member.iter_mut().for_each(hide_reserved_tags);
             if view.member_keys_index() > 0 {
                 let both = self.slots[slot].as_deref().into_iter().chain(&member);

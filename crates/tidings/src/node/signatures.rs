@@ -2,6 +2,7 @@
 
 use super::Node;
 use crate::errors::Stopped;
+use crate::mutex::locked;
 use crate::signatures::enrolment::Running;
 use crate::signatures::growth::{aside_if_large, listed_bytes};
 use crate::signatures::{
@@ -29,22 +30,30 @@ impl Node {
 
     /// The mode and the certificate of this node, and what it knows about those of others.
     pub async fn signatures(&self) -> Result<SignatureStatus, Stopped> {
-        let mut status = self.signatures_without_revoked().await?;
-        if let Some(verifier) = self.query(|view, _| view.verifier().cloned()).await? {
-            let bytes = listed_bytes(&verifier);
-            let list = move || revoked_names(&verifier);
-            status.revoked = self.handle.hosted(aside_if_large(bytes, list)).await;
-        }
-        Ok(status)
+        let host = self.shared().host.clone();
+        let status = self.query(move |view, _| SignatureStatus::of(view, host.wall_ms())).await?;
+        Ok(SignatureStatus { revoked: self.revoked_names().await?, ..status })
     }
 }
 
 #[doc(hidden)]
 impl Node {
-    /// As [`Node::signatures`], in a time that does not grow with the revocations.
-    pub async fn signatures_without_revoked(&self) -> Result<SignatureStatus, Stopped> {
-        let host = self.shared().host.clone();
-        self.query(move |view, _| SignatureStatus::of(view, host.wall_ms())).await
+    /// As [`Node::signatures`], but without the long lists: `revoked`, `members` and `documents`.
+    pub async fn signature_summary(&self) -> Result<SignatureStatus, Stopped> {
+        let (host, mirror) = (self.shared().host.clone(), self.shared().mirror.clone());
+        let summary = self.query(move |view, _| {
+            SignatureStatus::summary(view, &locked(&mirror.tag_groups), host.wall_ms())
+        });
+        summary.await
+    }
+
+    /// The list `revoked` of [`Node::signatures`].
+    pub async fn revoked_names(&self) -> Result<Vec<String>, Stopped> {
+        let Some(verifier) = self.query(|view, _| view.verifier().cloned()).await? else {
+            return Ok(Vec::new());
+        };
+        let bytes = listed_bytes(&verifier);
+        Ok(self.handle.hosted(aside_if_large(bytes, move || revoked_names(&verifier))).await)
     }
 
     /// This node, as enrolment needs it.

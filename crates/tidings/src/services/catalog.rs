@@ -299,6 +299,14 @@ impl Catalog {
         locked(&self.state).owners.get(&id)?.external().cloned()
     }
 
+    /// Those that have one of these names in any letter case.
+    #[doc(hidden)]
+    pub fn external_hosts_named<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<Arc<Host>> {
+        let externals = locked(&self.externals);
+        let taken = names.take_while(|_| !externals.is_empty()).filter(|it| externals.has_node(it));
+        taken.filter_map(|name| self.external_host(name)).collect()
+    }
+
     /// All external nodes, with or without services, by name.
     pub fn external_hosts(&self) -> Vec<Arc<Host>> {
         self.external_hosts_with(|_| true)
@@ -368,6 +376,12 @@ impl Catalog {
         let absent = state.owners.values().filter(|owner| owner.is_absent());
         let mut records = absent.flat_map(|owner| owner.records.values());
         records.any(|record| record.service().name().to_lowercase() == service)
+    }
+
+    /// The nodes that have published anything, without the external ones.
+    pub(super) fn owners(&self) -> Vec<NodeId> {
+        let state = locked(&self.state);
+        state.owners.iter().filter(|(_, it)| it.external().is_none()).map(|(id, _)| *id).collect()
     }
 
     /// Nodes that have published services and are not members.
@@ -520,8 +534,9 @@ impl Update<'_> {
         self.state.owners.get(&owner).is_some_and(|owner| owner.host.is_some())
     }
 
-    pub(super) fn owners(&self) -> impl Iterator<Item = (NodeId, Option<&Host>)> {
-        self.state.owners.iter().map(|(id, owner)| (*id, owner.host.as_deref()))
+    /// Whether this member has published anything.
+    pub(super) fn is_owner(&self, id: NodeId) -> bool {
+        self.state.owners.get(&id).is_some_and(|owner| owner.external().is_none())
     }
 
     /// Completes a new record of this node with the outputs of its checks.

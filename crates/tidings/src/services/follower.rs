@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidings_proto::base::policy::SERVICES;
 use tidings_proto::io::{Alarm, Event, Member, MemberChange, Status};
@@ -39,13 +40,15 @@ pub(super) struct Follower {
     /// The entries that are still to be read since the core was started or replaced. Each turn takes
     /// only some, so that the node goes on answering probes.
     backlog: VecDeque<Unread>,
+    awaits_list: bool,
     dependencies: Dependencies,
-    /// Members that have changed. One can keep its identity under a new name, and another can take
-    /// over the name under a new identity.
+    /// Members that have changed.
     members: BTreeSet<NodeId>,
-    names: BTreeSet<String>,
     /// The hosts that lookups may leave out. No event announces them.
     avoided: BTreeMap<NodeId, HostState>,
+    /// While they are many, their next review waits until then.
+    avoid_at: Option<Instant>,
+    have_avoided_changed: bool,
     occupants: Occupants,
     cut: MarkedHosts,
     /// Whether a change of a member concerns readers. A suspicion does not until it is avoided.
@@ -97,15 +100,22 @@ impl Follower {
     }
 
     fn review_avoided(&mut self, view: &View<'_>) {
+        if self.avoid_at.is_some_and(|at| Instant::now() < at) {
+            return;
+        }
+
         let mut avoided = BTreeMap::from_iter(view.held_back().map(|id| (id, HostState::Unsteady)));
         avoided.extend(view.avoided().into_iter().map(|id| (id, HostState::Suspect)));
         avoided.extend(self.occupants.review(view).into_iter().map(|id| (id, HostState::Failed)));
 
         let all = avoided.keys().chain(self.avoided.keys());
         for &id in all.filter(|id| avoided.get(id) != self.avoided.get(id)) {
+            self.have_avoided_changed = true;
             self.members.insert(id);
             self.nodes.extend(view.member_by_id(id).map(|member| change_of(&member, false)));
         }
+        let pause = Duration::from_millis(avoided.len() as u64 / AVOIDED_PER_MS);
+        self.avoid_at = (!pause.is_zero()).then(|| Instant::now() + pause);
         self.avoided = avoided;
     }
 
@@ -122,14 +132,16 @@ impl Follower {
     fn refresh(&mut self, view: &View<'_>, now_ms: u64) {
         self.review_dependencies(view);
         let keys = std::mem::take(&mut self.keys);
-        let (members, names) = (std::mem::take(&mut self.members), std::mem::take(&mut self.names));
+        let members = std::mem::take(&mut self.members);
         let members_changed = std::mem::take(&mut self.members_changed);
         let nodes = std::mem::take(&mut self.nodes);
         let mut externals = locked(&self.catalog.externals);
         self.catalog.update(index_at(now_ms, self.me), |update| {
             (update.nodes_changed, update.nodes) = (members_changed, nodes);
-            let suspects = self.avoided.iter().filter(|(_, state)| **state != HostState::Unsteady);
-            update.put_suspects(suspects.map(|(id, _)| *id).collect());
+            if std::mem::take(&mut self.have_avoided_changed) {
+                let suspects = self.avoided.iter().filter(|(_, it)| **it != HostState::Unsteady);
+                update.put_suspects(suspects.map(|(id, _)| *id).collect());
+            }
 
             let mut hosts = BTreeSet::new();
             for key in keys {
@@ -143,14 +155,7 @@ impl Follower {
                 update.put_record(owner, id, record, entry.as_ref());
                 hosts.extend((id.is_empty() || !update.has_host(owner)).then_some(owner));
             }
-            // A member can be unknown when its services arrive.
-            let concerned = |(id, host): &(NodeId, Option<&Host>)| {
-                let named = |host: &Host| host.external.is_none() && names.contains(&host.name);
-                members.contains(id) || host.is_none_or(named)
-            };
-            if !members.is_empty() {
-                hosts.extend(update.owners().filter(concerned).map(|(id, _)| id));
-            }
+            hosts.extend(members.iter().filter(|&&id| update.is_owner(id)));
             for id in hosts {
                 update
                     .put_host(id, host(view, id, self.avoided.get(&id).copied(), self.cut.of(id)));
@@ -176,15 +181,12 @@ impl Attachment for Follower {
     fn note_slot(&mut self, _: &View<'_>, old: Option<&Member>, new: Option<&Member>) {
         old.into_iter().chain(new).for_each(|member| self.occupants.note(member));
 
-        // No event tells that a member is forgotten, or which name it had before.
+        // No event tells that a member is forgotten or replaced, which name it had before, or that
+        // one which only the disk names is listed as failed.
         if !old.zip(new).is_some_and(|(old, new)| looks_the_same(old, new)) {
+            self.members.extend(old.into_iter().chain(new).map(|member| member.id));
             self.nodes.extend(old.map(|member| change_of(member, true)));
             self.nodes.extend(new.map(|member| change_of(member, false)));
-        }
-
-        // A member that only the disk names is listed as failed without an event.
-        if let Some(member) = new.filter(|new| old.is_none() && new.status == Status::Failed) {
-            self.members.insert(member.id);
         }
     }
 
@@ -213,7 +215,6 @@ impl Attachment for Follower {
                     self.nodes.push(change_of(member, false));
                 }
                 self.members.insert(member.id);
-                self.names.insert(member.name.clone());
             }
             _ => {}
         }
@@ -231,19 +232,26 @@ impl Attachment for Follower {
         for member in view.members() {
             self.nodes.push(change_of(&member, false));
             self.members.insert(member.id);
-            self.names.insert(member.name);
         }
+        self.members.extend(self.catalog.owners());
         self.disturbed.send_modify(Recent::note_all);
     }
 
     fn due(&self) -> Option<Instant> {
-        (!self.backlog.is_empty()).then(Instant::now)
+        let has_backlog = !self.backlog.is_empty() && !self.awaits_list;
+        has_backlog.then(Instant::now).or(self.avoid_at)
     }
 
     fn look(&mut self, view: &View<'_>, host: &host::Host) -> Option<Alarm> {
         self.review_avoided(view);
-        self.members.extend(self.cut.review(view, self.catalog.cuts()));
-        self.take_from_backlog();
+
+        // Otherwise a restart would show each stored instance twice: first behind a cut, and then
+        // with its member.
+        self.awaits_list = view.is_list_arriving();
+        if !self.awaits_list {
+            self.members.extend(self.cut.review(view, self.catalog.cuts()));
+            self.take_from_backlog();
+        }
         locked(&self.catalog.externals).review_results(view, &self.members);
         if self.is_behind() {
             self.refresh(view, host.wall_ms());
@@ -341,5 +349,7 @@ fn host(
     })
 }
 
+/// A review of the avoided members reads them all, so the next waits a millisecond for this many.
+const AVOIDED_PER_MS: u64 = 50;
 /// So many entries take a few milliseconds.
 const BACKLOG_PER_TURN: usize = 256;

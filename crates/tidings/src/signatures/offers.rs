@@ -32,7 +32,7 @@ impl Signing {
         let (me, required) = (view.me(), view.trust().filter(|before| before.requires));
         let has_had = |role: &Role| required.is_none_or(|before| before.certificate.has(*role));
         self.check_roles(trust, offered(&me).filter(has_had))?;
-        let mut members = lacking_roles(view);
+        let mut members = lacking_roles(view, view.members());
         members.retain(|(name, _)| *name != me.name);
         if trust.requires && required.is_none() && !members.is_empty() {
             return Err(SigningError::MembersLackRoles { members });
@@ -45,10 +45,13 @@ impl Signing {
     }
 }
 
-/// The live members that sign, each with a role that it offers without having it. In order.
-pub(super) fn lacking_roles(view: &View<'_>) -> Vec<(String, Role)> {
+/// Those of these members that live and sign, each with a role that it offers without having it. In order.
+pub(super) fn lacking_roles(
+    view: &View<'_>,
+    members: impl Iterator<Item = Member>,
+) -> Vec<(String, Role)> {
     let mut found = Vec::new();
-    for member in view.members().filter(|member| view.is_live(member.id)) {
+    for member in members.filter(|member| view.is_live(member.id)) {
         let Some(facts) = view.facts(member.id) else { continue };
         let Some(certificate) = facts.proof.as_ref().map(|it| &*it.certificate) else { continue };
         found.extend(lacked(&member, certificate).map(|role| (member.name.clone(), role)));

@@ -1,5 +1,6 @@
 //! What a node reports about certificates and protected keyspaces.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use tidings_proto::View;
@@ -11,6 +12,7 @@ use tidings_proto::trust::delegation::REVOKED_ISSUER;
 use tidings_proto::trust::verifier::Verifier;
 
 use super::{Document, IssuerStatus, Refused, documents};
+use crate::members::{Member, STORE_TAG, Status, TagGroup, TagGroups, VOTER_TAG};
 
 /// The result of [`Node::signatures`](crate::Node::signatures).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,25 +87,42 @@ pub struct Published {
 impl SignatureStatus {
     /// It leaves `revoked` empty, because that can take too long for the node's loop.
     pub(crate) fn of(view: &View<'_>, wall_ms: u64) -> SignatureStatus {
+        let all = Vec::from_iter(view.members());
+        let live = all.iter().filter(|member| view.is_live(member.id));
+        let proofs = live.filter_map(|member| view.facts(member.id)?.proof.clone());
+        let signers = proofs.map(|it| (mode(it.requires), CertificateStatus::of(&it.certificate)));
+
+        let mut members = Vec::from_iter(signers.filter(|_| view.trust().is_some()));
+        members.sort_by(|a, b| a.1.name.cmp(&b.1.name));
+        let documents = documents::all(view);
+        SignatureStatus { members, documents, ..SignatureStatus::among(all, view, wall_ms) }
+    }
+
+    /// The same without `members` and `documents`. `Require` lists the members that it refuses as
+    /// failed or left, so it reads only those, and the ones that offer to vote or to store.
+    pub(crate) fn summary(view: &View<'_>, groups: &TagGroups, wall_ms: u64) -> SignatureStatus {
+        let warns = view.trust().is_some_and(|trust| !trust.requires);
+        let notable = groups.iter().filter(|group| {
+            let has_offer = group.tag(VOTER_TAG).or(group.tag(STORE_TAG)).is_some();
+            warns || has_offer || group.status() != Status::Alive
+        });
+
+        let ids = BTreeSet::from_iter(notable.flat_map(TagGroup::ids).chain([view.me().id]));
+        let members = ids.into_iter().filter_map(|id| view.member_by_id(id));
+        SignatureStatus::among(members.collect(), view, wall_ms)
+    }
+
+    fn among(members: Vec<Member>, view: &View<'_>, wall_ms: u64) -> SignatureStatus {
         let (Some(trust), Some(verifier)) = (view.trust(), view.verifier()) else {
             return SignatureStatus::default();
         };
-        let mode = |requires| if requires { Signatures::Require } else { Signatures::Warn };
-        let (mut refused, mut members) = (Vec::new(), Vec::new());
-        for member in view.members() {
-            let Some(facts) = view.facts(member.id) else { continue };
-            let is_live = view.is_live(member.id);
-            // `Require` lists the members that it has refused as failed or left.
-            let counts = is_live || trust.requires;
-            let flaw = view.flaw_of(&facts, wall_ms).filter(|_| counts);
-            refused.extend(flaw.map(|flaw| Refused { name: member.name, flaw }));
-            let proof = facts.proof.as_ref().filter(|_| is_live);
-            members.extend(
-                proof.map(|it| (mode(it.requires), CertificateStatus::of(&it.certificate))),
-            );
-        }
+        let counted = members.iter().filter(|member| trust.requires || view.is_live(member.id));
+        let mut refused = Vec::from_iter(counted.filter_map(|member| {
+            let flaw = view.flaw_of(&*view.facts(member.id)?, wall_ms)?;
+            Some(Refused { name: member.name.clone(), flaw })
+        }));
         refused.sort_by(|a, b| a.name.cmp(&b.name));
-        members.sort_by(|a, b| a.1.name.cmp(&b.1.name));
+
         let published = |name: &String| {
             let version = view.published(name).map(|(root, is_withdrawn)| {
                 let publisher = root.certificate().name().to_owned();
@@ -117,16 +136,14 @@ impl SignatureStatus {
             mode: mode(trust.requires),
             certificate: Some(CertificateStatus::of(&trust.certificate)),
             authorities: verifier.authorities().map(|id| id.to_string()).collect(),
-            revoked: Vec::new(),
             issuers: issuers.collect(),
             refused,
             lag: view.signed_lag().unwrap_or_default(),
-            lacking_roles: super::offers::lacking_roles(view),
-            members,
+            lacking_roles: super::offers::lacking_roles(view, members.into_iter()),
             protected: trust.protected.iter().map(published).collect(),
             unprotected: view.unprotected(),
             has_unsigned_externals: has_unsigned_externals(view),
-            documents: documents::all(view),
+            ..SignatureStatus::default()
         }
     }
 }
@@ -149,6 +166,10 @@ impl CertificateStatus {
             services: grant.services.clone(),
         }
     }
+}
+
+fn mode(requires: bool) -> Signatures {
+    if requires { Signatures::Require } else { Signatures::Warn }
 }
 
 pub(crate) fn revoked_names(verifier: &Verifier) -> Vec<String> {

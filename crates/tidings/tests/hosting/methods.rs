@@ -239,7 +239,8 @@ fn keyrings_and_signatures() {
         phase.works(node.reload_keyring(false));
         phase.works(node.set_keys(keys.clone(), false));
         phase.works(node.signatures());
-        phase.works(node.signatures_without_revoked());
+        phase.works(node.signature_summary());
+        phase.works(node.revoked_names());
         phase.works(node.reload_signatures(&signing, false));
         phase.works(node.reload_revocations(&signing));
         phase.works(node.missed_by_revocations());

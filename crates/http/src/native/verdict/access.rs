@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tidings::acl::announced;
 use tidings::errors::Stopped;
+use tidings::members::TagGroups;
 use tidings::signatures::growth::listed_bytes;
 use tidings_server::acl::KEYSPACE;
 use tidings_server::os;
@@ -45,8 +46,13 @@ pub(super) async fn known(app: &App) -> Result<Access, ApiError> {
     })
 }
 
-pub(super) async fn gaps(app: &App) -> Result<Gaps, Stopped> {
-    app.node.query(|view, _| Gaps::among(|| announced(view))).await
+/// One member of each kind shows whether there is any gap, and only then are all names needed.
+pub(super) fn gaps(groups: &TagGroups) -> Gaps {
+    let among = |members: Vec<_>| Gaps::among(|| members.iter().copied());
+    match among(announced(groups, 1)) {
+        gaps if gaps.is_empty() => gaps,
+        _ => among(announced(groups, usize::MAX)),
+    }
 }
 
 async fn revocations(app: &App) -> Result<u64, Stopped> {

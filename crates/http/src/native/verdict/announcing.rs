@@ -14,7 +14,6 @@ use tokio::time::timeout;
 
 use super::quorums;
 use crate::server::polls::Poll;
-use crate::server::reported::live_tags;
 use crate::server::{ApiError, App};
 
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -39,7 +38,7 @@ pub(crate) async fn keep_announcing(app: Arc<App>) -> Result<(), ApiError> {
         settings.set(&app, shared_settings(&app).await?).await;
         let issued = app.enrolment.edition().map(|edition| edition.to_string());
         edition.set(&app, issued.unwrap_or_default()).await;
-        app.foreign_site.send_replace(foreign_site(&app).await?);
+        app.foreign_site.send_replace(foreign_site(&app));
         let _ = timeout(INTERVAL, reloads.changed()).await; // it looks in both cases
 
         let found = own_problems(&app, &app.polls.last()).await?;
@@ -76,22 +75,22 @@ async fn shared_settings(app: &App) -> Result<String, Stopped> {
         own.push(Shared { key: "wan_access", value, default: "discovery" });
     }
 
-    let tag = app.node.query(move |view, _| {
-        let value = view.config().split_policy.to_string();
-        own.push(Shared { key: "split_policy", value, default: "none" });
+    let value = app.node.query(|view, _| view.config().split_policy.to_string()).await?;
+    own.push(Shared { key: "split_policy", value, default: "none" });
 
-        let tags = BTreeSet::from_iter(live_tags(view, differences::TAG).map(|(_, tag)| tag));
-        differences::tag_of(&own, &tags)
-    });
-    tag.await
+    Ok(app.node.with_tag_groups(|groups| {
+        let tags = groups.live().filter_map(|group| group.tag(differences::TAG));
+        differences::tag_of(&own, &BTreeSet::from_iter(tags))
+    }))
 }
 
-async fn foreign_site(app: &App) -> Result<Option<String>, Stopped> {
-    let of_most = app.node.query(|view, _| {
-        let tags = live_tags(view, differences::TAG).map(|(_, tag)| tag);
-        differences::value_of_most("datacenter", tags, view.alive()).map(str::to_owned)
+fn foreign_site(app: &App) -> Option<String> {
+    let of_most = app.node.with_tag_groups(|groups| {
+        let tags =
+            groups.live().map(|it| (it.tag(differences::TAG).unwrap_or(""), it.names().len()));
+        differences::value_of_most("datacenter", tags).map(str::to_owned)
     });
-    Ok(of_most.await?.filter(|site| !site.eq_ignore_ascii_case(app.datacenter())))
+    of_most.filter(|site| !site.eq_ignore_ascii_case(app.datacenter()))
 }
 
 /// An alarm has a line of its own.

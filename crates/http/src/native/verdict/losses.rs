@@ -14,11 +14,11 @@ use crate::server::App;
 
 /// The failed members that are no problem.
 pub(super) async fn expected(app: &App, members: &Members) -> Result<BTreeSet<NodeId>, Stopped> {
-    if members.iter().all(|member| member.status != Status::Failed) {
+    if app.node.with_tag_groups(|groups| groups.iter().all(|it| it.status() != Status::Failed)) {
         return Ok(BTreeSet::new());
     }
 
-    let members = members.clone();
+    let (members, node) = (members.clone(), app.node.clone());
     let found = app.node.query(move |view, _| {
         // Behind a cut, they may all be running.
         if view.connectivity().is_cut_off() {
@@ -26,7 +26,7 @@ pub(super) async fn expected(app: &App, members: &Members) -> Result<BTreeSet<No
         }
 
         let hosts = Vec::from_iter(members.iter().filter_map(|member| autoscaled(view, member)));
-        losses::expected(&hosts, &live_zones(&members), view.now().wall_ms)
+        node.with_tag_groups(|all| losses::expected(&hosts, &live_zones(all), view.now().wall_ms))
     });
     found.await
 }

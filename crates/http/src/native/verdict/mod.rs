@@ -19,6 +19,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use tidings::Status;
+use tidings::members::TagGroups;
 use tidings::watch::Alarm;
 use tidings_proto::config::SplitPolicy;
 use tidings_proto::io::{CommandError, JoinFailure, Ownership};
@@ -36,7 +37,6 @@ pub(crate) use self::watching::keep_watch;
 use super::ready::why_outside;
 use super::service_counts::ServiceCounts;
 use crate::server::query::Query;
-use crate::server::reported::live_tags;
 use crate::server::{ApiError, App, Caller, json};
 
 /// A lag of signed state is a problem beyond both of these. A node waits up to 17 s by itself after
@@ -68,7 +68,8 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
 
     let has_acls = app.acl().is_some();
     let mut facts = own_facts(app).await?;
-    facts.access.gaps = access::gaps(app).await?;
+    facts.access.gaps = app.node.with_tag_groups(access::gaps);
+    facts.settings.differences = app.node.with_tag_groups(differing_settings);
     let facts = app.node.query(move |view, _| {
         facts.own.cut = cut(view);
         facts.own.is_isolated = matches!(view.connection(), ConnectionState::Isolated { .. });
@@ -79,7 +80,6 @@ pub(super) async fn gather(app: &App, services: &ServiceCounts) -> Result<Facts,
         }
         facts.own.owns_by_majority = view.config().split_policy == SplitPolicy::KeepMajority;
         facts.own.must_not_own = view.owning() == Ownership::No && !view.is_returning();
-        facts.settings.differences = differences::among(live_tags(view, differences::TAG));
         facts
     });
     let facts = facts.await?;
@@ -150,6 +150,14 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
         sites: sites::known(app).await,
         ..Facts::default()
     })
+}
+
+fn differing_settings(groups: &TagGroups) -> Vec<differences::Difference> {
+    let one_of_each = groups.live().filter_map(|group| Some(("", group.tag(differences::TAG)?)));
+    match differences::among(one_of_each) {
+        none if none.is_empty() => none,
+        _ => differences::among(groups.live_tags(differences::TAG)),
+    }
 }
 
 fn open_alarms(app: &App) -> Vec<Alarm> {

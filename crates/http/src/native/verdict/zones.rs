@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidings::{Member, Members, Status};
+use tidings::members::TagGroups;
+use tidings::{Member, Members};
 use tidings_server::verdict::facts::Quorums;
 use tidings_server::verdict::zones::Concentration;
 
@@ -12,7 +13,7 @@ use crate::server::App;
 const ENOUGH: usize = 3;
 
 pub(super) fn concentration(app: &App, members: &Members, quorums: &Quorums) -> Concentration {
-    if live_zones(members).len() < ENOUGH {
+    if app.node.with_tag_groups(|groups| live_zones(groups).len()) < ENOUGH {
         return Concentration::default();
     }
 
@@ -20,10 +21,8 @@ pub(super) fn concentration(app: &App, members: &Members, quorums: &Quorums) -> 
     Concentration { log: zone_of_most(voters, members), store: of_store(app, members) }
 }
 
-pub(super) fn live_zones(members: &Members) -> BTreeSet<&str> {
-    let live =
-        members.iter().filter(|member| matches!(member.status, Status::Alive | Status::Suspect));
-    live.filter_map(zone_of).collect()
+pub(super) fn live_zones(groups: &TagGroups) -> BTreeSet<&str> {
+    groups.live().filter_map(|group| group.tag("zone")).collect()
 }
 
 pub(super) fn zone_of(member: &Member) -> Option<&str> {

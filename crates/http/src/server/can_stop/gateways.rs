@@ -8,7 +8,7 @@ use tidings_server::verdict::announced;
 use tidings_server::verdict::rows::{self, Row};
 
 use super::Obstacle;
-use crate::server::reported::{Inquiry, inquire, live_tags};
+use crate::server::reported::{Inquiry, inquire};
 
 const ANSWER_WAIT: Duration = Duration::from_millis(500);
 
@@ -19,7 +19,7 @@ pub(crate) async fn obstacle(node: &Node, name: &str) -> Result<Option<Obstacle>
         return Ok(None);
     }
 
-    let idle = announcing(node, rows::GATEWAY_NOT_SERVING).await?;
+    let idle = announcing(node, rows::GATEWAY_NOT_SERVING);
     let live = gateways.iter().filter(|(_, status)| *status == Status::Alive);
     let mut serving = BTreeSet::from_iter(live.map(|(gateway, _)| gateway.as_str()));
     serving.retain(|gateway| !idle.contains(*gateway));
@@ -52,7 +52,7 @@ async fn last_way(
         BTreeSet::from_iter(node.sites().remembered().iter().map(|site| site.to_ascii_lowercase()));
     sites.remove(&node.sites().name().unwrap_or_default().to_ascii_lowercase());
 
-    let troubled = announcing(node, rows::SITE_UNREACHABLE).await?;
+    let troubled = announcing(node, rows::SITE_UNREACHABLE);
     for gateway in others {
         match unreachable_at(node, gateway).await {
             Some(missed) => sites.retain(|site| missed.contains(site)),
@@ -80,11 +80,10 @@ async fn unreachable_at(node: &Node, gateway: &str) -> Option<BTreeSet<String>> 
 }
 
 /// The live members that announce this problem.
-async fn announcing(node: &Node, row: &'static Row) -> Result<BTreeSet<String>, Stopped> {
-    let names = node.query(move |view, _| {
+fn announcing(node: &Node, row: &'static Row) -> BTreeSet<String> {
+    node.with_tag_groups(|groups| {
         let has_problem = |tag| announced::read(tag).iter().any(|problem| problem.is(row));
-        let tags = live_tags(view, announced::TAG).filter(|(_, tag)| has_problem(tag));
+        let tags = groups.live_tags(announced::TAG).filter(|(_, tag)| has_problem(tag));
         BTreeSet::from_iter(tags.map(|(name, _)| name.to_owned()))
-    });
-    names.await
+    })
 }

@@ -2,15 +2,13 @@
 //! of this node when no identity of its name is remembered. A member that returns signs them anew.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
 use crate::base::id::NodeId;
 use crate::base::policy::SERVICES;
 use crate::base::time::Time;
 use crate::limits::REMOVED_MEMBERS_MAX;
-use crate::membership::facts::Facts;
 use crate::membership::record::Standing;
-use crate::membership::table::{ME, name_hash};
+use crate::membership::table::name_hash;
 use crate::node::env::Phase;
 use crate::node::signed::SignedCx;
 use crate::signed::content::{Content, Edits};
@@ -25,8 +23,8 @@ pub(super) struct ForgottenServices {
     order: VecDeque<u64>,
     /// The changes of the member table that were followed.
     table_index: u64,
-    /// The record of this node when it last looked whether it has returned.
-    own_facts: Option<Arc<Facts>>,
+    /// The last return of this node for which it has signed.
+    returned_at: Option<u64>,
     sign_at: Option<Time>,
 }
 
@@ -70,7 +68,9 @@ impl SignedCx<'_> {
         }
 
         let changed = table.changed_since(followed).filter(|&slot| table.in_use(slot));
-        let subjects = changed.map(|slot| Subject::of(SERVICES, &table.facts(slot).name));
+        let members =
+            changed.map(|slot| table.facts(slot)).inspect(|it| self.signed.note_expiry(it));
+        let subjects = members.map(|member| Subject::of(SERVICES, &member.name));
         for subject in Vec::from_iter(subjects) {
             self.file_document(&subject);
         }
@@ -145,19 +145,18 @@ impl SignedCx<'_> {
     }
 
     /// A node cannot know who has forgotten it. So it signs its services anew after its start, and
-    /// whenever it has had to announce itself again.
+    /// after each verdict. A mere suspicion does not count: it is frequent under overload, and every
+    /// member would have to check the new signature.
     pub(super) fn run_return(&mut self) {
         let now = self.env.now.mono;
         if !self.signed.is_synced() || self.env.phase != Phase::Running {
-            self.signed.forgotten.own_facts = None;
+            self.signed.forgotten.returned_at = None;
             self.signed.forgotten.sign_at = None;
             return;
         }
 
-        let me = self.swim.table().facts(ME);
-        let before = self.signed.forgotten.own_facts.replace(Arc::clone(me));
-        let has_returned =
-            before.is_none_or(|before| !Arc::ptr_eq(&before, me) && before.tags == me.tags);
+        let latest = self.swim.returned_at();
+        let has_returned = self.signed.forgotten.returned_at.replace(latest) != Some(latest);
         if has_returned && self.own_services().is_some() {
             // Its record goes first.
             self.signed.forgotten.sign_at.get_or_insert(now + self.env.requested.tick);

@@ -39,6 +39,12 @@ impl Signed {
         held.max(refused).unwrap_or(Time::ZERO)
     }
 
+    /// The node must hold no other version of it.
+    pub(super) fn hold(&mut self, held: Held) {
+        self.sizes.add(&held.document);
+        self.documents.insert(held.document.root.subject.clone(), held);
+    }
+
     /// The documents that count whole.
     pub(super) fn offered(&self) -> impl Iterator<Item = &SignedDocument> {
         self.documents.values().filter(|held| !held.is_withdrawn).map(|held| &held.document)
@@ -214,7 +220,7 @@ impl SignedCx<'_> {
 
         let held = Held::new(new.clone(), now.mono, self.rest_after(&new, learned));
         let old = self.take_document(&subject);
-        self.signed.documents.insert(subject.clone(), held);
+        self.signed.hold(held);
         self.file_document(&subject);
         self.signed.lag.on_content(&new.root);
         self.env.stats.documents_installed += 1;
@@ -260,6 +266,7 @@ impl SignedCx<'_> {
 
     pub(super) fn take_document(&mut self, subject: &Subject) -> Option<SignedDocument> {
         let held = self.signed.documents.remove(subject)?;
+        self.signed.sizes.remove(&held.document);
         if held.filed.is_some() {
             self.change_inventory(|inventory| inventory.remove_document(&held.document.root));
         }
@@ -273,6 +280,15 @@ impl SignedCx<'_> {
         let is_author_known = !self.is_orphan(&document.root);
         let held = self.signed.documents.get_mut(subject).expect("found above");
         held.was_author_known |= is_author_known;
+
+        let (root, sound) = (&document.root, &mut self.signed.sound_ms);
+        match root.authorship {
+            _ if held.ahead.is_some() || !is_author_known => sound.end = 0,
+            Authorship::Owners => sound.end = sound.end.min(root.certificate().grant.expires_ms),
+            // If the clock is set back, the version may be ahead.
+            Authorship::Publishers => sound.start = sound.start.max(root.version),
+            Authorship::Shared(_) | Authorship::Runs => {}
+        }
 
         let filed = extent.filter(|_| !held.is_withdrawn);
         if std::mem::replace(&mut held.filed, filed) != filed {

@@ -11,6 +11,7 @@
 //! | `forgetting` | drops the services of forgotten members |
 //! | `ahead`, `lineage` | finds published versions that have a wrong time, or that have lost |
 //! | `shown` | makes one set of keys of the documents, for readers |
+//! | `sizes` | counts what the documents of each keyspace take |
 //! | `room` | refuses versions that the memory cannot hold, and shows what fits of them |
 //! | `writing` | signs this node's own documents |
 //! | `spreading`, `pushing` | passes on what is new: along the tree, or to random peers |
@@ -44,16 +45,19 @@ mod revoked;
 mod room;
 mod runs;
 mod shown;
+mod sizes;
 mod spreading;
 mod statements;
 mod storing;
 mod writing;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::base::time::Time;
 use crate::io::Alarm;
+use crate::membership::facts::Facts;
 use crate::membership::table::Slot;
 use crate::node::env::Env;
 use crate::node::env::guard::Guard;
@@ -86,6 +90,7 @@ use room::RefusedVersion;
 use runs::HeldRuns;
 use shown::Shown;
 pub(crate) use shown::{ShownItem, is_signed_write};
+use sizes::Sizes;
 use spreading::Spreading;
 use storing::Unstored;
 pub(crate) use storing::recover_verifier;
@@ -103,6 +108,7 @@ pub(crate) struct Signed {
     refused: BTreeMap<Subject, RefusedVersion>,
     forgotten: ForgottenServices,
     shown: Shown,
+    sizes: Sizes,
     writes: OwnWrites,
     arrivals: PushedVersions,
     spreading: Spreading,
@@ -120,6 +126,8 @@ pub(crate) struct Signed {
     last_keys: Option<LastKeys>,
     /// When to look for members and documents whose certificate no longer counts.
     review_at: Time,
+    /// At these times of the wall clock, a review would find nothing among the members and documents.
+    sound_ms: Range<u64>,
     /// The wall clock at the last review.
     reviewed_ms: u64,
     /// When a peer last had the same fingerprint.
@@ -180,6 +188,7 @@ impl Signed {
             refused: BTreeMap::new(),
             forgotten: ForgottenServices::default(),
             shown: Shown::default(),
+            sizes: Sizes::default(),
             writes: OwnWrites::default(),
             arrivals: PushedVersions::default(),
             spreading: Spreading::default(),
@@ -195,6 +204,7 @@ impl Signed {
             own_keys: OwnKeys::default(),
             last_keys: None,
             review_at: now,
+            sound_ms: 0..0,
             reviewed_ms: 0,
             agreed_at: Time::ZERO,
             mirror_at: now,
@@ -223,7 +233,24 @@ impl Signed {
 
     /// Has the next input review all certificates.
     pub(crate) fn review_soon(&mut self) {
+        (self.review_at, self.sound_ms) = (Time::ZERO, 0..0);
+    }
+
+    /// The same, unless nothing can have become invalid.
+    pub(crate) fn keep_house(&mut self) {
         self.review_at = Time::ZERO;
+    }
+
+    /// A member or a document may have to go from this wall clock time on.
+    pub(crate) fn doubt_from(&mut self, wall_ms: u64) {
+        self.sound_ms.end = self.sound_ms.end.min(wall_ms);
+    }
+
+    fn note_expiry(&mut self, member: &Facts) {
+        // A member without a certificate is refused when it arrives, or when the mode changes.
+        if let Some(proof) = &member.proof {
+            self.doubt_from(proof.certificate.grant.expires_ms);
+        }
     }
 
     pub(crate) fn document(&self, subject: &Subject) -> Option<&SignedDocument> {
@@ -255,9 +282,14 @@ impl SignedCx<'_> {
             let left = Duration::from_millis(grant.expires_ms.saturating_sub(wall_ms));
             self.signed.review_at = if left.is_zero() { Time::NEVER } else { now + left.min(HOUR) };
             let reviewed_ms = std::mem::replace(&mut self.signed.reviewed_ms, wall_ms);
-            self.swim().expel_uncertified(reviewed_ms);
+            self.swim().on_acceptance_changed();
             self.review_statements();
-            self.review_documents();
+            if self.signed.sound_ms.contains(&wall_ms) {
+                self.review_revoked();
+                self.review_refusals();
+            } else {
+                self.review_all(reviewed_ms);
+            }
             self.review_lag();
             self.disown_former_services();
             self.renew_own_documents();
@@ -284,6 +316,19 @@ impl SignedCx<'_> {
         }
         self.run_spreading();
         self.run_pushing();
+    }
+
+    /// Reads every member and every document, and finds out when that is needed again.
+    fn review_all(&mut self, reviewed_ms: u64) {
+        let now_ms = self.env.now.wall_ms;
+        self.signed.sound_ms = now_ms..now_ms + HOUR.as_millis() as u64;
+        self.swim().expel_uncertified(reviewed_ms);
+        self.review_documents();
+
+        let table = self.swim.table();
+        for &slot in table.live().iter().chain(table.lost()) {
+            self.signed.note_expiry(table.facts(slot));
+        }
     }
 
     /// Files the documents of the members that have changed.

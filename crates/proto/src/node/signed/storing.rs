@@ -60,6 +60,14 @@ impl Unstored {
     pub(super) fn next_deadline(&self) -> Time {
         self.store_at.min(self.store_health_at).min(self.forget_at)
     }
+
+    fn include_health(&mut self) {
+        (self.store_at, self.store_health_at) = (Time::ZERO, Time::NEVER);
+        for (of, versions) in std::mem::take(&mut self.health_changes) {
+            let other = self.documents.insert(of, versions);
+            assert!(other.is_none(), "a document waits in one of the two maps");
+        }
+    }
 }
 
 impl Signed {
@@ -106,8 +114,7 @@ impl SignedCx<'_> {
                 self.change_inventory(|inventory| inventory.add_document(&document, Extent::Live));
                 self.signed.revoked.documents.insert(root.subject.clone(), document);
             } else {
-                let held = Held::new(document, self.env.now.mono, Time::ZERO);
-                self.signed.documents.insert(root.subject.clone(), held);
+                self.signed.hold(Held::new(document, self.env.now.mono, Time::ZERO));
             }
             self.show(root, None, Some(&content));
         }
@@ -134,7 +141,7 @@ impl SignedCx<'_> {
             return;
         }
 
-        let is_their_service = *of.keyspace == *SERVICES && *of.author != *self.swim.me().name;
+        let is_their_service = is_service_of_another(of, &self.swim.me().name);
         let is_only_health = is_their_service
             && old
                 .zip(new)
@@ -223,29 +230,40 @@ impl SignedCx<'_> {
             self.forget_retired();
         }
         if self.signed.unstored.store_health_at <= self.env.now.mono {
-            self.store_all();
+            self.signed.unstored.include_health();
         }
         if self.signed.unstored.store_at <= self.env.now.mono {
-            self.store_now();
+            self.store_now(SERVICES_BYTES_MAX);
         }
     }
 
     /// Stores the health of other members too.
     pub(crate) fn store_all(&mut self) {
-        let unstored = &mut self.signed.unstored;
-        unstored.store_health_at = Time::NEVER;
-        for (of, versions) in std::mem::take(&mut unstored.health_changes) {
-            let other = unstored.documents.insert(of, versions);
-            assert!(other.is_none(), "a document waits in one of the two maps");
-        }
-        self.store_now();
+        self.signed.unstored.include_health();
+        self.store_now(usize::MAX);
     }
 
-    fn store_now(&mut self) {
-        self.signed.unstored.store_at = Time::NEVER;
-        for (of, [stored, present]) in std::mem::take(&mut self.signed.unstored.documents) {
+    /// Stores about so many bytes of the services of other members, and all else. A transaction
+    /// takes twice its size in memory, which the process would keep.
+    fn store_now(&mut self, mut room: usize) {
+        let (unstored, me) = (&mut self.signed.unstored, &self.swim.me().name);
+        let fits = |of: &Subject, [_, present]: &mut [Option<SignedDocument>; 2]| {
+            if !is_service_of_another(of, me) {
+                return true;
+            }
+            let has_room = room > 0;
+            room = room.saturating_sub(present.as_ref().map_or(0, |it| it.content.bytes()));
+            has_room
+        };
+        for (of, [stored, present]) in unstored.documents.extract_if(.., fits) {
             self.env.journal.member_changes.extend(changes(&of, stored.as_ref(), present.as_ref()));
         }
+        unstored.store_at = if unstored.documents.is_empty() {
+            Time::NEVER
+        } else {
+            self.env.now.mono + STORE_PAUSE
+        };
+
         self.env.journal.member_changes.append(&mut self.signed.unstored.changes);
         self.replica().flush_disk(true);
         let seq = self.env.journal.persist_seq;
@@ -261,6 +279,10 @@ impl SignedCx<'_> {
             self.finish(then, !has_failed);
         }
     }
+}
+
+fn is_service_of_another(document: &Subject, me: &str) -> bool {
+    *document.keyspace == *SERVICES && *document.author != *me
 }
 
 /// What turns the stored version of a document into another one.
@@ -313,5 +335,8 @@ const STORE_DELAY: Duration = Duration::from_millis(500);
 const SERVICES_DELAY: Duration = Duration::from_secs(10);
 /// Health changes far more often, and each transaction writes whole pages.
 const HEALTH_DELAY: Duration = Duration::from_secs(300);
+const SERVICES_BYTES_MAX: usize = 512 * 1024;
+/// Between the transactions of a large catalog.
+const STORE_PAUSE: Duration = Duration::from_millis(100);
 const FORGOTTEN_PER_TURN: usize = 500;
 const FORGET_PAUSE: Duration = Duration::from_millis(100);

@@ -81,6 +81,14 @@ impl Externals {
         !self.changed.is_empty()
     }
 
+    pub(in crate::services) fn is_empty(&self) -> bool {
+        self.nodes.is_empty()
+    }
+
+    pub(in crate::services) fn has_node(&self, name: &str) -> bool {
+        self.nodes.contains_key(&name.to_lowercase())
+    }
+
     /// The id of the service that has this check, which is empty for the node.
     pub(in crate::services) fn service_of(&self, node: &str, check: &str) -> Option<&str> {
         self.nodes.get(&node.to_lowercase())?.service_of.get(check).map(String::as_str)

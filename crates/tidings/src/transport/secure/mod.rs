@@ -335,11 +335,11 @@ impl Security {
         members: impl Iterator<Item = Holder<'a>>,
         foreign: Option<KeyId>,
     ) -> Vec<KeyStatus> {
-        let mut members = self.deciding(members);
-        members.sort_by_key(|(name, ..)| *name);
+        let members = self.deciding(members);
         let row = |key: String, in_use, holds: &dyn Fn(Option<&str>) -> bool| {
             let missing = members.iter().filter(|(_, _, held)| !holds(*held));
-            let missing: Vec<String> = missing.map(|(name, ..)| (*name).to_owned()).collect();
+            let mut missing = Vec::from_iter(missing.map(|(name, ..)| (*name).to_owned()));
+            missing.sort();
             let held_by = members.len() - missing.len();
             KeyStatus { key, in_use, held_by, missing, in_keyring: true }
         };
