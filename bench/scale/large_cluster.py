@@ -46,7 +46,7 @@ second process, `crates/stand-in`, plays all other members on real sockets. Each
 {INSTANCES_EACH} instances, and they are in three zones. {WATCHERS} clients watch a service each.
 
 Times are the agent's CPU time, without that of its clients. Bytes are those between the agent and
-the members, in both directions and with IP headers. Private memory is the anonymous part of the RSS.
+the members, in both directions and with IP headers. Private memory is the anonymous RSS.
 
 - A join and a restart last until the agent shows all instances, and {STORING_SECONDS} s longer.
 - The cost of a change or a request is a mean, less what the agent uses while it idles. It
@@ -116,7 +116,9 @@ def idle(agent: MeasuredAgent, read: metering.Read, seconds: int) -> Rows:
     used = metering.growth(read, partial(time.sleep, seconds))
     yield "idling, ms/s", used.rate("ms")
     yield "idling, bytes/s", used.rate("bytes")
-    yield f"idling with a scrape every {seconds // 2} s, ms/s", metering.growth(read, scrape).rate("ms")
+
+    used = metering.growth(read, scrape)
+    yield f"idling with a scrape every {seconds // 2} s, ms/s", used.rate("ms")
 
 
 def change(stand_in: StandIn, command: str, _number: int) -> None:

@@ -114,7 +114,7 @@ impl Fleet {
         if let Some(member) = self.members.get(at).filter(|member| !member.is_dead) {
             let (arrivals, from) = (self.arrivals.clone(), connection.1);
             let forward = move |bytes, answer| {
-                report(&arrivals, Arrival::Request { at, from, bytes, answer })
+                report(&arrivals, Arrival::Request { at, from, bytes, answer });
             };
             self.connections.spawn(member.endpoint.connector().serve(connection, forward));
         }
@@ -187,7 +187,7 @@ impl Fleet {
                     }
                 }
                 Output::Response { id, bytes } => {
-                    self.respond(id, &out.bytes[bytes][HEADER_BYTES..])
+                    self.respond(id, &out.bytes[bytes][HEADER_BYTES..]);
                 }
                 _ => {}
             }

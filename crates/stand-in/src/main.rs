@@ -64,7 +64,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             Arrival::Datagram { at, from, mut bytes } => fleet.on_datagram(at, from, &mut bytes),
             Arrival::Connection { at, connection } => fleet.on_connection(at, connection),
             Arrival::Request { at, from, bytes, answer } => {
-                fleet.on_request(at, from, &bytes, answer)
+                fleet.on_request(at, from, &bytes, answer);
             }
             Arrival::Response { at, id, result } => fleet.on_response(at, id, result),
             Arrival::Command(line) => println!("{}", fleet.on_command(&line)?),

@@ -67,13 +67,12 @@ pub(crate) async fn listen(members: &[Member], arrivals: &Arrivals) -> io::Resul
 
     let arrivals = arrivals.clone();
     std::thread::spawn(move || {
-        let forward = |line| Ok(report(&arrivals, Arrival::Command(line?)));
+        let forward = |line: io::Result<_>| line.map(|it| report(&arrivals, Arrival::Command(it)));
         report(&arrivals, Arrival::End(io::stdin().lines().try_for_each(forward)));
     });
     Ok(())
 }
 
-#[allow(clippy::disallowed_methods, reason = "the task lasts as long as the process")]
 fn spawn(task: impl Future<Output = io::Result<()>> + Send + 'static, arrivals: Arrivals) {
     tokio::spawn(async move { report(&arrivals, Arrival::End(task.await)) });
 }
