@@ -95,13 +95,19 @@ fn no_member_fails_if_all_keep_freezing() {
             let mut world = cluster(seed, &[MEMBERS], &Config::lan());
             (0..MEMBERS).for_each(|host| world.pause(host));
             for second in 0..120 {
-                let running = (0..MEMBERS).filter(|host| host % shifts == second % 10);
+                // Half of them recover a little earlier, and begin to accuse the others.
+                let starved = if second < 100 { 0..MEMBERS } else { 0..MEMBERS / 2 };
+                if second == 100 {
+                    (starved.end..MEMBERS).for_each(|host| world.resume(host));
+                }
+
+                let running = starved.filter(|host| host % shifts == second % 10);
                 running.clone().for_each(|host| world.resume(host));
                 world.run_for(Duration::from_secs(1));
                 running.for_each(|host| world.pause(host));
             }
 
-            (0..MEMBERS).for_each(|host| world.resume(host));
+            (0..MEMBERS / 2).for_each(|host| world.resume(host));
             world.run_for(Duration::from_secs(30));
             let failed = &world.seen().first_failed;
             assert!(failed.is_empty(), "seed {seed}, {shifts} shifts: {failed:?}");
