@@ -22,13 +22,14 @@ const NEEDS: [&str; 13] = [
 /// Their arguments run on the runtime of the node.
 const HOSTS: [&str; 4] = [".hosted(", ".runtime().spawn(", "runtime.spawn(", ".consensus().spawn("];
 
-/// Only the agent and tests on tokio call these.
-const EXEMPT: [&str; 9] = [
+/// Only the agent, tests and benchmarks on tokio call these.
+const EXEMPT: [&str; 10] = [
     "/acl/",
     "/driver/changes.rs",
     "/enrolment/",
     "/relay/",
     "/sites/copies.rs",
+    "/stand_in.rs",
     "/store/large.rs",
     "/testing/",
     "/threads",
