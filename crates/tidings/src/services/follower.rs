@@ -40,6 +40,8 @@ pub(super) struct Follower {
     /// The entries that are still to be read since the core was started or replaced. Each turn takes
     /// only some, so that the node goes on answering probes.
     backlog: VecDeque<Unread>,
+    /// Until when the backlog may wait for the members, and whether it does.
+    patient_until: Option<Instant>,
     awaits_list: bool,
     dependencies: Dependencies,
     /// Members that have changed.
@@ -226,6 +228,7 @@ impl Attachment for Follower {
         locked(&self.catalog.externals).restart_results(view);
         let externals = locked(&self.catalog.externals).all_keys(view, &self.catalog);
         self.backlog = services.chain(externals.into_iter().map(Unread::External)).collect();
+        self.patient_until = Some(Instant::now() + LIST_WAIT_MAX);
 
         (self.me, self.writer) = (Some(view.me().id), Some(view.writer()));
         self.members_changed = true;
@@ -238,8 +241,9 @@ impl Attachment for Follower {
     }
 
     fn due(&self) -> Option<Instant> {
-        let has_backlog = !self.backlog.is_empty() && !self.awaits_list;
-        has_backlog.then(Instant::now).or(self.avoid_at)
+        let reads_at = self.patient_until.filter(|_| self.awaits_list);
+        let backlog = (!self.backlog.is_empty()).then(|| reads_at.unwrap_or_else(Instant::now));
+        backlog.into_iter().chain(self.avoid_at).min()
     }
 
     fn look(&mut self, view: &View<'_>, host: &host::Host) -> Option<Alarm> {
@@ -247,7 +251,7 @@ impl Attachment for Follower {
 
         // Otherwise a restart would show each stored instance twice: first behind a cut, and then
         // with its member.
-        self.awaits_list = view.is_list_arriving();
+        self.awaits_list = view.is_list_arriving() && Some(Instant::now()) < self.patient_until;
         if !self.awaits_list {
             self.members.extend(self.cut.review(view, self.catalog.cuts()));
             self.take_from_backlog();
@@ -351,5 +355,7 @@ fn host(
 
 /// A review of the avoided members reads them all, so the next waits a millisecond for this many.
 const AVOIDED_PER_MS: u64 = 50;
+/// The start of a node waits for the backlog, so a slow link must not hold that up for long.
+const LIST_WAIT_MAX: Duration = Duration::from_secs(5);
 /// So many entries take a few milliseconds.
 const BACKLOG_PER_TURN: usize = 256;
