@@ -21,6 +21,7 @@ mod tests {
         (0..peers).for_each(|peer| _ = node.add_member(peer + 2));
         node.swim.next_probe = Time::NEVER;
         node.swim.next_contact = Time::NEVER;
+        node.swim.warm_up.end();
         node.swim.reach.on_datagram_answered(SECOND, node.env.now.mono);
         node
     }
