@@ -49,6 +49,7 @@ Times are the agent's CPU time, without that of its clients. Bytes are those bet
 the members, in both directions and with IP headers. Private memory is the anonymous RSS.
 
 - A join and a restart last until the agent shows all instances, and {STORING_SECONDS} s longer.
+- Idling is measured soon after the join, so it includes whatever that has left to gossip.
 - The cost of a change or a request is a mean, less what the agent uses while it idles. It
   includes the answers to watchers, whom a change concerns more often in a small cluster.
 - In the outage, one zone falls silent and is accused within {OUTAGE_SECONDS} s. It lasts until the
