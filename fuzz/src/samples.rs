@@ -752,7 +752,7 @@ fn member_keys() -> Vec<u8> {
     let item = SignedItem { written_ms: 0, value: Some([1].into()) };
     let edits = Edits::from([([2].into(), Some(item))]);
     let run = MemberRun { id: id(2), boot: 2, key: None };
-    let root = run.root(1, &Content::empty().edited(&edits).top.hash, None);
+    let root = run.root(1, &Content::empty().edited(&edits).hash, None);
     let root = SignedRoot::decode_in(Collection::MemberKeys, &root).expect("a root");
     let change = SignedChange::frames(&root, Content::empty(), &edits, 1).expect("one part");
 

@@ -175,7 +175,7 @@ pub fn contents() -> Samples {
             (vec![key].into(), SignedItem { written_ms: NOW_MS, value })
         };
         let mut out = Vec::new();
-        put_bytes(&mut out, &Content::new(keys.bytes().map(item).collect()).top.bytes);
+        put_bytes(&mut out, &Content::new(keys.bytes().map(item).collect()).top().bytes);
         out
     };
     let all: [&[&str]; 4] = [&[""], &["abc"], &["ab", "c", "de"], &["abcd", "efgh"]];
@@ -192,7 +192,7 @@ pub fn content(data: &[u8]) {
         let known = blobs.iter().map(|blob| (blob.hash, blob.bytes.clone())).collect();
         let Ok(read) = Content::assemble(top, Content::empty(), &known, LIMITS) else { continue };
         assert!(read.key_count() <= LIMITS.0);
-        assert!(read.top.children().is_empty() || read.bytes() <= LIMITS.1);
+        assert!(read.children().is_empty() || read.bytes() <= LIMITS.1);
 
         let edits = read.edits_since(Content::empty());
         assert_eq!(edits.len(), read.key_count());
@@ -202,10 +202,9 @@ pub fn content(data: &[u8]) {
 }
 
 fn read_back(content: &Content) -> Content {
-    let blobs = content.blobs().map(|blob| (blob.hash, blob.bytes.clone())).collect();
+    let blobs = content.blobs().map(|blob| (blob.hash, blob.bytes)).collect();
     let limits = (usize::MAX, usize::MAX);
-    Content::assemble(content.top.clone(), Content::empty(), &blobs, limits)
-        .expect("accepted items")
+    Content::assemble(content.top(), Content::empty(), &blobs, limits).expect("accepted items")
 }
 
 fn body_of(frame: &[u8]) -> Vec<u8> {
@@ -242,7 +241,7 @@ pub fn change(data: &[u8]) {
 
     let after = read_back(&BEFORE.edited(&edits));
     assert!(edits.iter().all(|(key, edit)| after.get(key) == edit.as_ref()));
-    assert_eq!(after.edited(&BEFORE.edits_since(&after)).top.hash, BEFORE.top.hash);
+    assert_eq!(after.edited(&BEFORE.edits_since(&after)).hash, BEFORE.hash);
 
     for record in edits.values().flatten().filter_map(|item| item.value.as_deref()) {
         assert!(!is_same_service(record, &[record, &[0]].concat()));

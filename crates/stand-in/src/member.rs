@@ -130,7 +130,7 @@ impl Member {
         let content = self.content.edited(&edits);
 
         let trust = &self.endpoint.trust;
-        let root = SignedRoot::sign(trust, verifier, SERVICES, version, &content.top.hash);
+        let root = SignedRoot::sign(trust, verifier, SERVICES, version, &content.hash);
         let frames = SignedChange::frames(&root.expect(FITS), &self.content, &edits, 4);
         (self.content, self.version) = (content, version);
         frames.expect(FITS)

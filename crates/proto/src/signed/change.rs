@@ -45,7 +45,7 @@ impl SignedChange {
             }
         }
 
-        Some(cut_into_frames(root, &base.top.hash[..BASE_BYTES], &records))
+        Some(cut_into_frames(root, &base.hash[..BASE_BYTES], &records))
     }
 
     /// The frames in which a relay passes on a change that it has checked. It cuts the records
@@ -87,7 +87,7 @@ impl SignedChange {
 
     /// Whether all parts are here, and this is the content before them.
     pub fn applies_to(&self, content: &Content) -> bool {
-        content.top.hash.starts_with(&self.base) && self.parts.iter().all(Option::is_some)
+        content.hash.starts_with(&self.base) && self.parts.iter().all(Option::is_some)
     }
 
     pub fn bytes(&self) -> usize {

@@ -4,6 +4,8 @@
 //! decide where a leaf ends, so a change leaves the other leaves as they are, and only its own leaf is
 //! fetched. Each blob can be checked alone against the hash that names it. Versions share their leaves,
 //! so a new one costs only those that have changed, and the top.
+//!
+//! A leaf keeps only its items, whose values readers share. It is encoded again for a peer or the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -35,7 +37,10 @@ pub struct Blob {
 
 #[derive(Debug)]
 pub struct Content {
-    pub top: Blob,
+    /// That of the top.
+    pub hash: BlobHash,
+    /// The top, unless that is the only leaf.
+    branch: Option<Blob>,
     /// In the order of their keys. Only the single leaf of an empty document has no items.
     leaves: Vec<Arc<Leaf>>,
     keys: usize,
@@ -44,7 +49,8 @@ pub struct Content {
 
 #[derive(Debug)]
 struct Leaf {
-    blob: Blob,
+    hash: BlobHash,
+    bytes: usize,
     items: Vec<(Arc<[u8]>, SignedItem)>,
 }
 
@@ -105,11 +111,10 @@ impl Content {
         (keys_max, bytes_max): (usize, usize),
     ) -> Decoded<Content> {
         if top.children().is_empty() {
-            let leaf = Leaf::read(top.clone(), keys_max)?;
-            return Ok(Content::of(top, vec![leaf]));
+            return Ok(Content::of(None, vec![Leaf::read(top, keys_max)?]));
         }
 
-        let known = BTreeMap::from_iter(before.leaves.iter().map(|leaf| (leaf.blob.hash, leaf)));
+        let known = BTreeMap::from_iter(before.leaves.iter().map(|leaf| (leaf.hash, leaf)));
         let mut leaves = Vec::<Arc<Leaf>>::new();
         let mut keys = 0;
         let mut bytes = top.bytes.len();
@@ -121,7 +126,7 @@ impl Content {
             };
 
             keys += leaf.items.len();
-            bytes += leaf.blob.bytes.len();
+            bytes += leaf.bytes;
             if keys > keys_max || bytes > bytes_max {
                 return Err(DecodeError::TooLong("document"));
             }
@@ -132,7 +137,7 @@ impl Content {
             }
             leaves.push(leaf);
         }
-        Ok(Content::of(top, leaves))
+        Ok(Content::of(Some(top), leaves))
     }
 
     /// The same tree that [`Content::new`] would make of the edited items.
@@ -208,29 +213,55 @@ impl Content {
         self.bytes
     }
 
-    /// About how much memory it takes: the leaves as they travel, and their items.
+    /// About how much memory it takes.
     pub fn memory_bytes(&self) -> usize {
-        2 * self.bytes + self.keys * ITEM_OVERHEAD_BYTES
+        self.bytes + self.keys * ITEM_OVERHEAD_BYTES
+    }
+
+    pub fn top(&self) -> Blob {
+        self.branch.clone().unwrap_or_else(|| self.leaves[0].blob())
+    }
+
+    pub fn top_bytes(&self) -> usize {
+        self.branch.as_ref().map_or(self.bytes, |top| top.bytes.len())
+    }
+
+    /// The hashes of the leaves below the top. There are none if the top is the only leaf.
+    pub fn children(&self) -> &[BlobHash] {
+        self.branch.as_ref().map_or(&[], Blob::children)
     }
 
     /// The top, and then the leaves below it.
-    pub fn blobs(&self) -> impl Iterator<Item = &Blob> {
-        let below = self.leaves.iter().take(self.top.children().len());
-        std::iter::once(&self.top).chain(below.map(|leaf| &leaf.blob))
+    pub fn blobs(&self) -> impl Iterator<Item = Blob> {
+        self.branch.iter().cloned().chain(self.leaves.iter().map(|leaf| leaf.blob()))
     }
 
-    pub fn blob(&self, hash: &BlobHash) -> Option<&Blob> {
-        if *hash == self.top.hash {
-            return Some(&self.top);
+    /// The hashes of [`Content::blobs`].
+    pub fn hashes(&self) -> impl Iterator<Item = &BlobHash> {
+        std::iter::once(&self.hash).chain(self.children())
+    }
+
+    pub fn blob(&self, hash: &BlobHash) -> Option<Blob> {
+        if *hash == self.hash {
+            return Some(self.top());
         }
-        let number = self.top.children().iter().position(|child| child == hash)?;
-        Some(&self.leaves[number].blob)
+        let number = self.children().iter().position(|child| child == hash)?;
+        Some(self.leaves[number].blob())
     }
 
-    pub fn blobs_not_in<'a>(&'a self, other: &'a Content) -> impl Iterator<Item = &'a Blob> {
-        let has_own_top = !self.top.children().is_empty() && self.top.hash != other.top.hash;
-        let leaves = self.leaves_not_in(other).map(|leaf| &leaf.blob);
-        leaves.chain(has_own_top.then_some(&self.top))
+    pub fn blobs_not_in<'a>(&'a self, other: &'a Content) -> impl Iterator<Item = Blob> {
+        let leaves = self.leaves_not_in(other).map(|leaf| leaf.blob());
+        leaves.chain(self.branch_not_in(other).cloned())
+    }
+
+    /// The bytes of [`Content::blobs_not_in`].
+    pub fn bytes_not_in(&self, other: &Content) -> usize {
+        let leaves = self.leaves_not_in(other).map(|leaf| leaf.bytes);
+        leaves.chain(self.branch_not_in(other).map(|top| top.bytes.len())).sum()
+    }
+
+    fn branch_not_in(&self, other: &Content) -> Option<&Blob> {
+        self.branch.as_ref().filter(|top| top.hash != other.hash)
     }
 
     fn leaves_not_in<'a>(&'a self, other: &'a Content) -> impl Iterator<Item = &'a Arc<Leaf>> {
@@ -240,8 +271,8 @@ impl Content {
         let others = &other.leaves[front..];
         let back = own.iter().rev().zip(others.iter().rev()).take_while(is_shared).count();
 
-        let known = BTreeSet::from_iter(others.iter().rev().skip(back).map(|leaf| &leaf.blob.hash));
-        own[..own.len() - back].iter().filter(move |leaf| !known.contains(&leaf.blob.hash))
+        let known = BTreeSet::from_iter(others.iter().rev().skip(back).map(|leaf| &leaf.hash));
+        own[..own.len() - back].iter().filter(move |leaf| !known.contains(&leaf.hash))
     }
 
     /// The number of the leaf that has this key, or would get it.
@@ -249,14 +280,16 @@ impl Content {
         self.leaves.partition_point(|leaf| leaf.last_key() < key).min(self.leaves.len() - 1)
     }
 
-    fn of(top: Blob, mut leaves: Vec<Arc<Leaf>>) -> Content {
-        assert_eq!(leaves.len(), top.children().len().max(1), "a top lists its leaves, or is one");
+    fn of(branch: Option<Blob>, mut leaves: Vec<Arc<Leaf>>) -> Content {
+        let listed = branch.as_ref().map_or(1, |top| top.children().len());
+        assert_eq!(leaves.len(), listed, "a top lists its leaves, or is one");
         leaves.shrink_to_fit();
 
+        let hash = branch.as_ref().map_or(leaves[0].hash, |top| top.hash);
         let keys = leaves.iter().map(|leaf| leaf.items.len()).sum();
-        let content = Content { top, leaves, keys, bytes: 0 };
-        let bytes = content.blobs().map(|blob| blob.bytes.len()).sum();
-        Content { bytes, ..content }
+        let above = branch.iter().map(|top| top.bytes.len());
+        let bytes = above.chain(leaves.iter().map(|leaf| leaf.bytes)).sum();
+        Content { hash, branch, leaves, keys, bytes }
     }
 }
 
@@ -264,7 +297,7 @@ impl Leaf {
     fn read(blob: Blob, keys_max: usize) -> Decoded<Arc<Leaf>> {
         let body = blob.bytes.strip_prefix(&[LEAF]).ok_or(DecodeError::Invalid("leaf"))?;
         let mut r = Reader::new(body);
-        let mut leaf = Leaf { blob: blob.clone(), items: Vec::new() };
+        let mut leaf = Leaf { hash: blob.hash, bytes: blob.bytes.len(), items: Vec::new() };
         while !r.is_empty() {
             let key = r.bytes(KEY_BYTES_MAX, "key")?;
             if key <= leaf.last_key() {
@@ -276,8 +309,24 @@ impl Leaf {
             leaf.items.push((key.into(), SignedItem::read(&mut r)?));
         }
 
+        // With any other encoding, this node could not pass on what was signed.
+        if *leaf.encode() != *blob.bytes {
+            return Err(DecodeError::Invalid("leaf"));
+        }
+
         leaf.items.shrink_to_fit();
         Ok(Arc::new(leaf))
+    }
+
+    fn blob(&self) -> Blob {
+        Blob { hash: self.hash, bytes: self.encode().into() }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.bytes);
+        out.push(LEAF);
+        self.items.iter().for_each(|(key, item)| put_item(&mut out, key, item));
+        out
     }
 
     fn last_key(&self) -> &[u8] {
@@ -291,8 +340,7 @@ impl Cutter {
     }
 
     fn add(&mut self, key: Arc<[u8]>, item: SignedItem) {
-        put_bytes(&mut self.bytes, &key);
-        item.put(&mut self.bytes);
+        put_item(&mut self.bytes, &key, &item);
 
         let is_boundary = self.bytes.len() >= LEAF_BYTES_MIN && xxh3_64(&key).is_multiple_of(32);
         self.items.push((key, item));
@@ -304,7 +352,8 @@ impl Cutter {
     fn end_leaf(&mut self) {
         let mut items = std::mem::take(&mut self.items);
         items.shrink_to_fit();
-        self.leaves.push(Arc::new(Leaf { blob: Blob::new(&self.bytes), items }));
+        let hash = *blake3::hash(&self.bytes).as_bytes();
+        self.leaves.push(Arc::new(Leaf { hash, bytes: self.bytes.len(), items }));
         self.bytes.truncate(1);
     }
 
@@ -312,14 +361,19 @@ impl Cutter {
         if !self.items.is_empty() || self.leaves.is_empty() {
             self.end_leaf();
         }
-        if let [only] = &self.leaves[..] {
-            return Content::of(only.blob.clone(), self.leaves);
+        if self.leaves.len() == 1 {
+            return Content::of(None, self.leaves);
         }
 
         let mut top = vec![BRANCH];
-        self.leaves.iter().for_each(|leaf| top.extend_from_slice(&leaf.blob.hash));
-        Content::of(Blob::new(&top), self.leaves)
+        self.leaves.iter().for_each(|leaf| top.extend_from_slice(&leaf.hash));
+        Content::of(Some(Blob::new(&top)), self.leaves)
     }
+}
+
+fn put_item(out: &mut Vec<u8>, key: &[u8], item: &SignedItem) {
+    put_bytes(out, key);
+    item.put(out);
 }
 
 /// The place of an item in its leaf, and its two allocations.
@@ -349,11 +403,11 @@ mod tests {
     }
 
     fn blobs_of(content: &Content) -> Blobs {
-        content.blobs().map(|blob| (blob.hash, blob.bytes.clone())).collect()
+        content.blobs().map(|blob| (blob.hash, blob.bytes)).collect()
     }
 
     fn read_back(content: &Content, limits: (usize, usize)) -> Decoded<Content> {
-        Content::assemble(content.top.clone(), Content::empty(), &blobs_of(content), limits)
+        Content::assemble(content.top(), Content::empty(), &blobs_of(content), limits)
     }
 
     fn items() -> impl Strategy<Value = Items> {
@@ -402,7 +456,7 @@ mod tests {
             let new = old.edited(&edits);
             prop_assert!(edits.iter().all(|(key, edit)| new.get(key) == edit.as_ref()));
             prop_assert_eq!(blobs_of(&new), blobs_of(&Content::new(items)));
-            prop_assert_eq!(new.edited(&old.edits_since(&new)).top.hash, old.top.hash);
+            prop_assert_eq!(new.edited(&old.edits_since(&new)).hash, old.hash);
         }
 
         #[test]
@@ -412,6 +466,19 @@ mod tests {
                 prop_assert!(kind == LEAF && content.keys().all(|key| !key.is_empty()));
             }
         }
+    }
+
+    #[test]
+    fn a_leaf_is_taken_only_if_it_can_be_passed_on_unchanged() {
+        let read = |bytes: &[u8]| {
+            let read =
+                Content::assemble(Blob::new(bytes), Content::empty(), &Blobs::new(), NO_LIMITS);
+            read.map(|content| content.top().bytes.to_vec())
+        };
+        let usual = [LEAF, 1, b'k', 7, 1, 1, b'v'];
+        assert_eq!(read(&usual), Ok(usual.to_vec()));
+        assert_eq!(read(&[LEAF, 1, b'k', 7, 2, 1, b'v']), Err(DecodeError::Invalid("leaf")));
+        assert!(read(&[LEAF, 1, b'k', 0x87, 0, 1, 1, b'v']).is_err());
     }
 
     #[test]
@@ -434,10 +501,10 @@ mod tests {
         assert_eq!(refused(read_back(&content, (199, usize::MAX))), too_long);
         assert_eq!(refused(read_back(&content, (200, content.bytes() - 1))), too_long);
 
-        let first = content.top.children()[0];
+        let first = content.children()[0];
         let mut others = blobs_of(&content);
         others.remove(&first);
-        let missing = Content::assemble(content.top.clone(), Content::empty(), &others, NO_LIMITS);
+        let missing = Content::assemble(content.top(), Content::empty(), &others, NO_LIMITS);
         assert_eq!(refused(missing), DecodeError::Truncated("document"));
         let twice = Blob::new(&[&[BRANCH], &first[..], &first[..]].concat());
         let repeated = Content::assemble(twice, &content, &others, NO_LIMITS);

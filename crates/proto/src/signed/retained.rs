@@ -48,7 +48,7 @@ impl Version {
     }
 
     pub fn has_all(&self, hashes: &[BlobHash]) -> bool {
-        hashes.iter().all(|hash| self.content.blob(hash).is_some())
+        hashes.iter().all(|hash| self.content.hashes().any(|own| own == hash))
     }
 }
 
@@ -92,7 +92,7 @@ impl Retained {
 
         let versions = self.pins.iter().map(|pin| &pin.version).chain([&version]);
         let sizes =
-            BTreeMap::from_iter(versions.map(|version| (version.content.top.hash, version.bytes)));
+            BTreeMap::from_iter(versions.map(|version| (version.content.hash, version.bytes)));
         if self.pins.len() < PINS_MAX && sizes.values().sum::<usize>() <= PINNED_BYTES_MAX {
             self.pins.push(Pin { fetcher, version, until });
         }
@@ -132,7 +132,7 @@ mod tests {
     /// It counts as a document of the largest size.
     fn version(number: u8) -> Version {
         let mut content = Content::new(BTreeMap::new());
-        content.top.hash = [number; 32];
+        content.hash = [number; 32];
         Version { subject: subject(), content: Arc::new(content), bytes: 16 << 20 }
     }
 

@@ -30,7 +30,7 @@ pub struct SignedRoot {
 
 #[derive(Debug)]
 enum RootAuthor {
-    Certified(NodeCertificate),
+    Certified(Arc<NodeCertificate>),
     Run(MemberRun),
 }
 
@@ -71,7 +71,7 @@ impl SignedRoot {
             authorship,
             version,
             hash,
-            author: RootAuthor::Certified(certificate),
+            author: RootAuthor::Certified(Arc::new(certificate)),
             print,
             bytes: bytes.into(),
         })
@@ -104,9 +104,20 @@ impl SignedRoot {
 
     /// Only for a root of signed state.
     pub fn certificate(&self) -> &NodeCertificate {
+        self.shared_certificate().expect("the keys of a member have no certificate")
+    }
+
+    pub(crate) fn shared_certificate(&self) -> Option<&Arc<NodeCertificate>> {
         match &self.author {
-            RootAuthor::Certified(certificate) => certificate,
-            RootAuthor::Run(_) => panic!("the keys of a member have no certificate"),
+            RootAuthor::Certified(certificate) => Some(certificate),
+            RootAuthor::Run(_) => None,
+        }
+    }
+
+    /// Uses `other` in place of its own copy, if the two are equal.
+    pub(crate) fn share_certificate(&mut self, other: Option<&Arc<NodeCertificate>>) {
+        if let Some(other) = other.filter(|&other| self.shared_certificate() == Some(other)) {
+            self.author = RootAuthor::Certified(Arc::clone(other));
         }
     }
 

@@ -153,6 +153,7 @@ impl NodeCertificate {
         while !list.is_empty() {
             services.push(list.text(SERVICES_BYTES_MAX, "service")?.to_owned());
         }
+        services.shrink_to_fit();
         let grant = Grant { name, issued_ms, expires_ms, roles, services };
         Ok(NodeCertificate {
             grant,
@@ -177,13 +178,6 @@ impl NodeCertificate {
 
     pub fn may_offer(&self, service: &str) -> bool {
         lists_service(&self.grant.services, service)
-    }
-
-    /// Saves the check of the authority's signature, if `other` is a copy that was checked.
-    pub(crate) fn inherit_check(&self, other: &NodeCertificate) {
-        if let Some(&is_sound) = other.is_sound.get().filter(|_| self == other) {
-            self.is_sound.get_or_init(|| is_sound);
-        }
     }
 
     /// Whether the authority has signed it. The answer is kept, so the key must be the one that

@@ -220,10 +220,10 @@ impl Liar {
         let (root, content) = (SignedRoot::decode(&bytes).ok()?, self.content(&[b"a".to_vec()], 8));
         if lie == Lie::AlteredRoot {
             let at = bytes.windows(32).position(|it| it == root.hash)?;
-            bytes[at..at + 32].copy_from_slice(&content.top.hash);
+            bytes[at..at + 32].copy_from_slice(&content.hash);
             bytes[at - 4] = bytes[at - 4].checked_add(1)?; // 16 seconds later
         }
-        put_root_frame(&bytes, &content.top.bytes, out);
+        put_root_frame(&bytes, &content.top().bytes, out);
         Some(())
     }
 
@@ -242,10 +242,10 @@ impl Liar {
         let trust =
             if lie == Lie::OwnAuthority { self.self_made_trust(LIAR) } else { self.trust.clone() };
         let verifier = world.view(self.host).verifier()?;
-        let root = SignedRoot::sign(&trust, verifier, keyspace, self.now(world), &content.top.hash);
-        put_root_frame(root.ok()?.bytes(), &content.top.bytes, out);
+        let root = SignedRoot::sign(&trust, verifier, keyspace, self.now(world), &content.hash);
+        put_root_frame(root.ok()?.bytes(), &content.top().bytes, out);
         if is_large {
-            self.blobs = content.blobs().map(|blob| blob.bytes.clone()).collect();
+            self.blobs = content.blobs().map(|blob| blob.bytes).collect();
         }
         Some(())
     }

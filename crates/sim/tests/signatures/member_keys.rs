@@ -28,7 +28,7 @@ fn cluster() -> World {
 fn version_by(world: &World, signer: Option<usize>, alter: impl Fn(&mut [u8])) -> Vec<u8> {
     let item = SignedItem { written_ms: 0, value: Some(b"no"[..].into()) };
     let edits = Edits::from([(b"ready"[..].into(), Some(item))]);
-    let hash = Content::empty().edited(&edits).top.hash;
+    let hash = Content::empty().edited(&edits).hash;
     let version = WorldConfig::default().wall_start_ms + 3_600_000;
 
     let run = MemberRun::of(&world.view(AUTHOR).facts(world.id(AUTHOR)).unwrap());

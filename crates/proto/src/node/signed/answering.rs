@@ -34,8 +34,8 @@ pub(super) fn put_root(
 ) {
     put_frame(out, kind::SIGNED_ROOT, |out| {
         put_bytes(out, root.bytes());
-        if root.bytes().len() + content.top.bytes.len() + 8 <= room {
-            out.extend_from_slice(&content.top.bytes);
+        if root.bytes().len() + content.top_bytes() + 8 <= room {
+            out.extend_from_slice(&content.top().bytes);
         }
     });
 }
@@ -55,10 +55,10 @@ pub(super) fn put_statement(out: &mut Vec<u8>, statement: &Statement) {
 pub(super) fn read_root(
     collection: Collection,
     body: &[u8],
-) -> Decoded<(Arc<SignedRoot>, Option<&[u8]>)> {
+) -> Decoded<(SignedRoot, Option<&[u8]>)> {
     let mut r = Reader::new(body);
     let root = SignedRoot::decode_in(collection, r.bytes(ROOT_BYTES_MAX, "root")?)?;
-    Ok((Arc::new(root), Some(r.rest()).filter(|top| !top.is_empty())))
+    Ok((root, Some(r.rest()).filter(|top| !top.is_empty())))
 }
 
 pub(super) fn put_blob_request(out: &mut Vec<u8>, subject: &Subject, hashes: &[BlobHash]) {
@@ -114,8 +114,8 @@ impl SignedCx<'_> {
 
         if let Some(version) = version {
             let sent = put_page_of_blobs(out, &version, hashes);
-            let top = &version.content.top;
-            let leaves_follow = hashes == [top.hash] && !top.children().is_empty();
+            let content = &version.content;
+            let leaves_follow = hashes == [content.hash] && !content.children().is_empty();
             if sent < hashes.len() || sent == BLOBS_ASKED_MAX || leaves_follow {
                 // This response and the next request may each take until their timeout.
                 let longest = 2 * SYNC_TIMEOUT + longest_time(out.len());
@@ -138,10 +138,10 @@ impl SignedCx<'_> {
 /// Returns how many of the blobs it has appended.
 fn put_page_of_blobs(out: &mut Vec<u8>, version: &Version, hashes: &[BlobHash]) -> usize {
     let mut sent = 0;
-    for blob in hashes.iter().filter_map(|hash| version.content.blob(hash)) {
-        if out.len() >= BLOB_PAGE_BYTES {
-            break;
-        }
+    let mut blobs = hashes.iter().filter_map(|hash| version.content.blob(hash));
+    while out.len() < BLOB_PAGE_BYTES
+        && let Some(blob) = blobs.next()
+    {
         put_frame(out, kind::BLOB, |out| out.extend_from_slice(&blob.bytes));
         sent += 1;
     }

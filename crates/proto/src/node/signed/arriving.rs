@@ -137,6 +137,7 @@ impl SignedCx<'_> {
         route: Route,
     ) -> Decoded<Forwarding> {
         let (root, payload) = read_push(self.signed.collection, frame, body)?;
+        let root = self.share_certificate(root);
         // A sender must not take the redundant paths from what needs them.
         let route = if root.authorship.takes_tree() { route } else { Route::Random };
         if !self.lacks(&root) {
@@ -246,7 +247,7 @@ impl SignedCx<'_> {
             Payload::Change(change) => {
                 let base = self.base_of(&change, &root.subject).expect("the change applies");
                 match change.apply(base) {
-                    Ok(content) if content.top.hash == root.hash => {
+                    Ok(content) if content.hash == root.hash => {
                         self.take(root, content, Learned::Change(&change));
                     }
                     _ => self.env.reject_forgery(CONTENT),
@@ -275,14 +276,10 @@ impl SignedCx<'_> {
     }
 }
 
-fn read_push(
-    collection: Collection,
-    frame: u8,
-    body: &[u8],
-) -> Decoded<(Arc<SignedRoot>, Payload)> {
+fn read_push(collection: Collection, frame: u8, body: &[u8]) -> Decoded<(SignedRoot, Payload)> {
     if frame == kind::SIGNED_CHANGE {
         let (root, change) = SignedChange::decode(collection, body)?;
-        return Ok((Arc::new(root), Payload::Change(change)));
+        return Ok((root, Payload::Change(change)));
     }
 
     let (root, top) = read_root(collection, body)?;

@@ -123,7 +123,6 @@ impl SignedCx<'_> {
         if !self.env.may_check() {
             return false;
         }
-        self.reuse_certificate_check(root);
         if root.check(&verifier, now).is_err() {
             self.env.reject_forgery(ROOT);
             return false;
@@ -136,16 +135,17 @@ impl SignedCx<'_> {
         true
     }
 
-    fn reuse_certificate_check(&self, root: &SignedRoot) {
+    /// Lets a root use a certificate that this node holds, which saves its memory and its check.
+    pub(super) fn share_certificate(&self, mut root: SignedRoot) -> Arc<SignedRoot> {
         if let Some(held) = self.signed.document(&root.subject) {
-            root.certificate().inherit_check(held.root.certificate());
+            root.share_certificate(held.root.shared_certificate());
         }
-
-        let table = self.swim.table();
-        let author = table.find_name(root.certificate().name());
-        if let Some(proof) = author.and_then(|slot| table.facts(slot).proof.as_ref()) {
-            root.certificate().inherit_check(&proof.certificate);
+        if let Some(name) = root.shared_certificate().map(|certificate| certificate.name()) {
+            let table = self.swim.table();
+            let proof = table.find_name(name).and_then(|slot| table.facts(slot).proof.as_ref());
+            root.share_certificate(proof.map(|proof| &proof.certificate));
         }
+        Arc::new(root)
     }
 
     /// Takes a version whose blobs are all here. Returns false if it is of no use.
@@ -212,7 +212,7 @@ impl SignedCx<'_> {
 
     /// Makes a complete version the one that this node holds, and passes it on.
     pub(super) fn install(&mut self, new: SignedDocument, learned: Learned<'_>) {
-        assert_eq!(new.content.top.hash, new.root.hash, "only what was signed is held");
+        assert_eq!(new.content.hash, new.root.hash, "only what was signed is held");
         let subject = new.root.subject.clone();
         let now = self.env.now;
         let period = self.env.config.probe_period;
@@ -251,8 +251,7 @@ impl SignedCx<'_> {
         let now = self.env.now.mono;
         let paid_until = self.signed.rest_until(&new.root.subject).max(now - SAVED_REST);
 
-        let added = new.content.blobs_not_in(self.signed.content(&new.root.subject));
-        let added = added.map(|blob| blob.bytes.len()).sum::<usize>();
+        let added = new.content.bytes_not_in(self.signed.content(&new.root.subject));
         let rest_for = |bytes: usize| Duration::from_micros(bytes as u64);
         match learned {
             Learned::Own => paid_until,

@@ -97,7 +97,7 @@ impl SignedCx<'_> {
         let version = (last + 1).max(now.wall_ms.min(CLOCK_MS_MAX));
 
         let signing = self.env.guard.as_ref().map(|guard| (&guard.trust, &*guard.verifier));
-        let root = run.root(version, &content.top.hash, signing);
+        let root = run.root(version, &content.hash, signing);
         let root = SignedRoot::decode_in(Collection::MemberKeys, &root).expect("its own root");
         assert_eq!(root.run(), Some(run), "a node signs with the key in its record");
         self.install(SignedDocument { root: Arc::new(root), content }, Learned::Own);

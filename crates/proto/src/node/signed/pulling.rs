@@ -20,12 +20,12 @@ use crate::node::signed::countersigning::COUNTERSIGNED;
 use crate::node::signed::holding::{CONTENT, Learned, MISMATCH};
 use crate::node::signed::offers::{Offer, Offers};
 use crate::node::signed::{Signed, SignedCx};
-use crate::signed::Subject;
 use crate::signed::collection::Collection;
 use crate::signed::comparison::{PAGE_ITEMS_MAX, SignedComparison};
 use crate::signed::content::{Blob, BlobHash, Blobs};
 use crate::signed::inventory::Extent;
 use crate::signed::root::SignedRoot;
+use crate::signed::{SignedDocument, Subject};
 use crate::wire::codec::{DecodeError, Decoded, Reader};
 use crate::wire::frame::{Frames, kind};
 
@@ -353,6 +353,7 @@ impl SignedCx<'_> {
                 ((kind::REVOCATION, body), _) => pull.is_useful |= self.on_revocation(body)?,
                 ((kind::SIGNED_ROOT, body), _) => {
                     let (root, top) = read_root(self.signed.collection, body)?;
+                    let root = self.share_certificate(root);
                     let is_orphan = self.awaits_author(&root);
                     has_orphan |= is_orphan;
                     is_wanted = !is_orphan && self.wants(&root);
@@ -396,6 +397,7 @@ impl SignedCx<'_> {
             match frame? {
                 (kind::SIGNED_ROOT, body) => {
                     let (root, top) = read_root(self.signed.collection, body)?;
+                    let root = self.share_certificate(root);
                     if root.subject == fetched.subject
                         && root.replaces(&fetched)
                         && self.wants(&root)
@@ -539,19 +541,21 @@ impl SignedCx<'_> {
         let top = Blob { hash: root.hash, bytes: Arc::clone(bytes) };
         let needed = BTreeSet::from_iter(top.children());
 
-        let held = self.signed.documents_of(keyspace).flat_map(|document| document.content.blobs());
-        let shared = held.filter(|blob| needed.contains(&blob.hash));
-        arrived.extend(shared.map(|blob| (blob.hash, Arc::clone(&blob.bytes))));
+        for SignedDocument { content, .. } in self.signed.documents_of(keyspace) {
+            for hash in content.hashes().filter(|hash| needed.contains(hash)) {
+                arrived.entry(*hash).or_insert_with(|| content.blob(hash).expect("its own").bytes);
+            }
+        }
     }
 
     /// The top of a version if all its blobs are here, or else the next ones to request.
     fn missing(&self, root: &SignedRoot, arrived: &Blobs) -> Result<Blob, Vec<BlobHash>> {
         let before = self.signed.content(&root.subject);
-        let held_top = || before.blob(&root.hash).map(|blob| &blob.bytes);
-        let bytes = arrived.get(&root.hash).or_else(held_top).ok_or_else(|| vec![root.hash])?;
-        let top = Blob { hash: root.hash, bytes: Arc::clone(bytes) };
+        let held_top = || before.blob(&root.hash).map(|blob| blob.bytes);
+        let bytes = arrived.get(&root.hash).cloned().or_else(held_top);
+        let top = Blob { hash: root.hash, bytes: bytes.ok_or_else(|| vec![root.hash])? };
 
-        let held = BTreeSet::from_iter(before.blobs().map(|blob| &blob.hash));
+        let held = BTreeSet::from_iter(before.hashes());
         let is_missing = |hash: &&BlobHash| !held.contains(hash) && !arrived.contains_key(*hash);
         let missing = top.children().iter().filter(is_missing).take(BLOBS_ASKED_MAX);
         let missing = Vec::from_iter(missing.copied());

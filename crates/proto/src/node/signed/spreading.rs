@@ -157,7 +157,7 @@ fn change_between(old: &Content, new: &SignedDocument) -> Option<Vec<Arc<[u8]>>>
     let frames = SignedChange::frames(&new.root, old, &edits, PARTS_MAX);
 
     // A dishonest author can cut its leaves in other places. Receivers would blame this node.
-    frames.filter(|_| old.edited(&edits).top.hash == new.root.hash)
+    frames.filter(|_| old.edited(&edits).hash == new.root.hash)
 }
 
 /// A relay that has dropped the frames of a version declines it, and the sender takes its place.

@@ -97,8 +97,12 @@ impl SignedCx<'_> {
         let of_class = |class| pairs.iter().filter(move |(at, _)| at.first() == Some(&class));
         let blobs = of_class(BLOB).map(|(_, bytes)| Blob::new(bytes));
         let blobs: BTreeMap<BlobHash, Arc<[u8]>> = blobs.map(|it| (it.hash, it.bytes)).collect();
+        let proofs = self.swim.absent().filter_map(|(facts, _)| facts.proof.as_ref());
+        let certificates = proofs.map(|proof| Arc::clone(&proof.certificate));
+        let certificates = BTreeMap::from_iter(certificates.map(|it| (it.key, it)));
         let read = |bytes: &[u8]| {
-            let root = SignedRoot::decode(bytes).ok()?;
+            let mut root = SignedRoot::decode(bytes).ok()?;
+            root.share_certificate(certificates.get(&root.certificate().key));
             let top = Blob { hash: root.hash, bytes: blobs.get(&root.hash)?.clone() };
             let content =
                 Content::assemble(top, Content::empty(), &blobs, root.authorship.limits()).ok()?;
@@ -298,14 +302,16 @@ fn changes(
         [&at, hash].concat()
     };
     let [before, after] = [old, new].map(|document| document.map(|document| &*document.content));
-    let removed = blobs_only_in(before, after).into_iter().map(|blob| (&blob.hash, None));
-    let added = blobs_only_in(after, before).into_iter();
-    let blobs = removed.chain(added.map(|blob| (&blob.hash, Some(&blob.bytes[..]))));
+    let removed = blobs_only_in(before, after).into_iter().map(|blob| (blob.hash, None));
+    let added = blobs_only_in(after, before).into_iter().map(|blob| (blob.hash, Some(blob.bytes)));
+    let change = |(hash, bytes): (BlobHash, Option<Arc<[u8]>>)| {
+        signed_change(&place(BLOB, &hash), bytes.as_deref())
+    };
     let root = signed_change(&place(ROOT, &[]), new.map(|it| it.root.bytes()));
-    blobs.map(|(hash, bytes)| signed_change(&place(BLOB, hash), bytes)).chain([root]).collect()
+    removed.chain(added).map(change).chain([root]).collect()
 }
 
-fn blobs_only_in<'a>(content: Option<&'a Content>, other: Option<&'a Content>) -> Vec<&'a Blob> {
+fn blobs_only_in(content: Option<&Content>, other: Option<&Content>) -> Vec<Blob> {
     match (content, other) {
         (Some(content), Some(other)) => content.blobs_not_in(other).collect(),
         (Some(content), None) => content.blobs().collect(),

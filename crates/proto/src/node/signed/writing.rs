@@ -212,7 +212,7 @@ impl SignedCx<'_> {
             within_limits(self.own_content(keyspace).edited(&edits), authorship)
         };
         let content = swept(count).or_else(|_| swept(usize::MAX))?;
-        if content.top.hash == self.own_content(keyspace).top.hash {
+        if content.hash == self.own_content(keyspace).hash {
             return Ok(());
         }
         self.sign_version(keyspace, self.next_version(keyspace), Arc::new(content)).map(drop)
@@ -243,7 +243,7 @@ impl SignedCx<'_> {
         let ahead =
             CommandError::TimestampAhead { by: Duration::from_millis(version.saturating_sub(now)) };
         let root =
-            SignedRoot::sign(&guard.trust, &guard.verifier, keyspace, version, &content.top.hash);
+            SignedRoot::sign(&guard.trust, &guard.verifier, keyspace, version, &content.hash);
         let root = root.map_err(|_| ahead)?;
         let valid = guard.verifier.screen(root.certificate(), now.max(version));
         valid.map_err(|flaw| CommandError::Certificate { reason: flaw.to_string() })?;

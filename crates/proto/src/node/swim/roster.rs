@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::base::id::NodeId;
@@ -20,12 +21,12 @@ use crate::state::disk::Recovered;
 #[derive(Debug, Default)]
 pub(crate) struct Unmet {
     since: Time,
-    members: BTreeMap<u64, Facts>,
+    members: BTreeMap<u64, Arc<Facts>>,
 }
 
 impl Unmet {
     pub(super) fn get(&self, id: NodeId) -> Option<&Facts> {
-        self.members.get(&id.short())
+        self.members.get(&id.short()).map(Arc::as_ref)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -57,7 +58,9 @@ impl Unmet {
 impl Swim {
     /// Takes the members found on disk. Those that a simulation gives are live at once.
     pub(crate) fn restore(&mut self, disk: &Recovered, live: Option<&Known>, now: Time) {
-        let members = disk.members.iter().map(|it| (it.id.short(), it.clone())).collect();
+        // Most records arrive again unchanged, and then need no second copy.
+        let shared = |it: &Facts| self.facts.decode(&it.bytes).expect("they were decoded before");
+        let members = disk.members.iter().map(|it| (it.id.short(), shared(it))).collect();
         self.unmet = Unmet { since: now, members };
         if self.unmet.len() > 0 {
             self.silence_feed.isolation.on_members_remembered();
@@ -82,7 +85,7 @@ impl Swim {
         self.absent().count() < self.table.size()
     }
 
-    /// Lists a member without a record from a peer.
+    #[cfg(test)]
     pub(crate) fn insert(&mut self, facts: Facts, precedence: Precedence, now: Time) -> Slot {
         self.table.insert(self.facts.intern(facts), precedence, now, &mut self.rng_probe)
     }
@@ -97,7 +100,7 @@ impl Swim {
     pub(crate) fn absent(&self) -> impl Iterator<Item = (&Facts, Time)> {
         let failed = |&slot| (&**self.table.facts(slot), self.table.since(slot));
         let unmet = self.unmet.members.values().filter(|facts| !self.is_replaced(facts));
-        self.table.lost().iter().map(failed).chain(unmet.map(|facts| (facts, self.unmet.since)))
+        self.table.lost().iter().map(failed).chain(unmet.map(|facts| (&**facts, self.unmet.since)))
     }
 
     /// The number of absent members that only disks name. A member that has been running for a while
@@ -201,7 +204,8 @@ impl SwimCx<'_> {
             }
             let sum = record_checksum(&self.env.key, 0, &facts.bytes);
             let failed = Precedence::new(0, Standing::Failed, sum);
-            let slot = self.swim.insert(facts, failed, self.env.now.mono);
+            let Swim { table, rng_probe, .. } = self.swim;
+            let slot = table.insert(facts, failed, self.env.now.mono, rng_probe);
             self.swim.notices.push(MemberNotice::Added(slot));
             self.swim.note_standing(slot);
 
