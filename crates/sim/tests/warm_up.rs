@@ -74,6 +74,36 @@ fn a_dead_host_is_found_at_once_and_a_frozen_process_after_the_warm_up() {
 }
 
 #[test]
+fn the_warm_up_lasts_as_long_as_the_node_lacks_cpu_time() {
+    for seed in seeds(sized(3, 10, 100)) {
+        let mut world = just_started(seed, 2);
+        world.pause(1);
+        for _ in 0..200 {
+            world.pause(0);
+            world.run_for(SECOND * 2 / 5);
+            world.resume(0);
+            world.run_for(SECOND / 20);
+        }
+        assert_eq!(world.node(0).stats().suspicions, 0, "seed {seed}");
+        assert!(time_to_verdict(&mut world) < 80 * SECOND, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_busy_seed_is_asked_seldom_and_is_joined_once_it_answers() {
+    let mut world = just_started(1, 1);
+    world.pause(0);
+    let newcomer = world.place("newcomer", Config::lan());
+    world.set_join(newcomer, &[0]);
+    world.start(newcomer);
+    world.run_for(80 * SECOND);
+    assert_eq!(world.node(newcomer).stats().requests_sent, 3);
+
+    world.resume(0);
+    world.run_while(5 * SECOND, SECOND / 10, |world| !world.view(newcomer).synced()).unwrap();
+}
+
+#[test]
 fn a_newcomer_fetches_the_list_once_and_sends_none_of_it_back() {
     let mut world = large_cluster();
     let distant = Conditions { latency: Latency::Constant(SECOND / 3), ..Conditions::lan() };

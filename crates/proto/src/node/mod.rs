@@ -242,7 +242,8 @@ impl Node {
             trust.revocations.into_iter().for_each(|revocation| signed.revoke(revocation));
             trust.delegations.into_iter().for_each(|delegation| signed.delegate(delegation));
             signed.recover(&disk.signed);
-            node.env.out.clear(); // what the disk held is no change
+            // What the disk held is no change. A cleared outbox would keep room for all of it.
+            node.env.out = Outbox::default();
         }
         if node.env.journal.unreadable > 0 {
             node.replica.on_records_skipped(&disk.members, now.mono);
@@ -400,7 +401,11 @@ impl Node {
     /// Detects that the process itself was paused: stopped, swapped out, or starved of CPU.
     fn detect_pause(&mut self) {
         let late = self.env.now.mono.since(self.deadline);
-        if self.deadline == Time::NEVER || late < self.env.config.probe_timeout {
+        if self.deadline == Time::NEVER || late.is_zero() {
+            return;
+        }
+        self.swim().on_late_timer(late);
+        if late < self.env.config.probe_timeout {
             return;
         }
         self.env.stats.pauses += 1;

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::ops::ControlFlow;
 
 use super::Node;
-use super::env::requests::RequestKind;
+use super::env::requests::{PendingRequest, RequestKind};
 use crate::base::time::Time;
 use crate::flow::transfer::SHORT_BYTES;
 use crate::io::RequestId;
@@ -17,7 +17,12 @@ impl Node {
     /// A driver must not call this for a stream that opens without a handshake.
     #[doc(hidden)]
     pub fn on_connected(&mut self, id: RequestId) {
-        self.swim().on_connected(id);
+        match self.env.asked.get(&id) {
+            Some(&PendingRequest { ask: RequestKind::Join { attempt, .. }, addr, .. }) => {
+                self.lifecycle().on_join_connected(attempt, addr);
+            }
+            _ => self.swim().on_connected(id),
+        }
     }
 
     /// Notes how many bytes of an unfinished response have arrived. A driver calls this at each

@@ -236,10 +236,16 @@ impl LifecycleCx<'_> {
     fn join_timeout(&self, id: u64, addr: SocketAddr) -> Duration {
         let timeout = match &self.lifecycle.joins.search {
             _ if id != SEARCH => JOIN_DEADLINE,
-            Some(search) if search.plan.is_patient_with(addr) => flow::SYNC_TIMEOUT,
-            _ => JOIN_REQUEST_TIMEOUT,
+            Some(search) => search.plan.timeout_for(addr),
+            None => JOIN_REQUEST_TIMEOUT,
         };
         timeout.max(self.env.config.probe_period)
+    }
+
+    pub(crate) fn on_join_connected(&mut self, id: u64, addr: SocketAddr) {
+        if let (SEARCH, Some(search)) = (id, &mut self.lifecycle.joins.search) {
+            search.plan.on_connected(addr);
+        }
     }
 
     /// A page of members is arriving slowly.

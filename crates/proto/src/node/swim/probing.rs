@@ -214,9 +214,9 @@ impl SwimCx<'_> {
         }
     }
 
-    /// Whether the target is up, and may only be as busy with its start as this node is.
+    /// Whether the target may only be as busy with its start as this node is.
     fn excuses(&self, probe: &Probe) -> bool {
-        probe.is_connected && probe.purpose.plan().accuses() && self.swim.warm_up.lasts()
+        probe.purpose.plan().accuses() && self.swim.warm_up.excuses(probe.is_connected)
     }
 
     /// A regular probe has failed. If its helpers were silent too, the fault may be this node's.

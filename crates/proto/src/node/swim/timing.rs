@@ -15,7 +15,9 @@ impl SwimCx<'_> {
         if self.swim.next_contact <= now {
             self.swim.next_contact = now + self.env.config.probe_period;
             self.swim.announcement_requests = RECALLS_MAX;
-            self.review_warm_up();
+            // A fleet is calm while it waits for its seeds, but its work is still to come.
+            let has_clear_view = self.swim.synced && self.swim.has_clear_view();
+            self.swim.warm_up.on_period(has_clear_view);
             self.dismiss_agreed_losses();
             self.review_start();
             self.recontact_lost();
@@ -29,11 +31,8 @@ impl SwimCx<'_> {
         }
     }
 
-    fn review_warm_up(&mut self) {
-        match self.swim.has_clear_view() {
-            true => self.swim.warm_up.end(),
-            false => self.swim.warm_up.on_period(),
-        }
+    pub(crate) fn on_late_timer(&mut self, late: Duration) {
+        self.swim.warm_up.on_timer(late);
     }
 
     /// The node may send from now on.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::contact::{LastAnswer, MemberAdmission, RequestStage, Weight};
+use super::contact::{LastAnswer, MemberAdmission, RequestStage, TimedOut, Weight};
 use super::{ClusterSearch, ContactOrigin, PeerState, Transfer, WantedAnswer};
 use crate::anti_entropy::digest::InSync;
 use crate::anti_entropy::peer::Peer;
@@ -15,8 +15,15 @@ use crate::io::JoinFailure;
 impl ClusterSearch {
     pub(crate) fn on_failed(&mut self, addr: SocketAddr, reason: JoinFailure) {
         self.on_answer(addr, LastAnswer::Failure(reason));
+        if let Some(contact) = self.contact(addr).filter(|_| reason == JoinFailure::Timeout) {
+            let why = if contact.is_connected { TimedOut::Busy } else { TimedOut::Silent };
+            contact.last_timeout = Some(why);
+        }
+    }
+
+    pub(crate) fn on_connected(&mut self, addr: SocketAddr) {
         if let Some(contact) = self.contact(addr) {
-            contact.has_timed_out |= reason == JoinFailure::Timeout;
+            contact.is_connected = true;
         }
     }
 

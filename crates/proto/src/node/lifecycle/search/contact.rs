@@ -22,7 +22,9 @@ pub(super) struct SearchContact {
     /// What the last request has asked for.
     pub wanted: WantedAnswer,
     pub lists_asked: u32,
-    pub has_timed_out: bool,
+    /// Whether the host has accepted the connection of the last request.
+    pub is_connected: bool,
+    pub last_timeout: Option<TimedOut>,
     /// How often this node has answered there itself.
     pub own_answers: u32,
 }
@@ -43,6 +45,14 @@ pub(super) enum Weight {
     Optional,
     /// Until the request has timed out.
     Required,
+}
+
+/// Why a request has got no answer in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TimedOut {
+    Silent,
+    /// Its host has accepted the connection, so the process has a queue of requests, or is paused.
+    Busy,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +108,8 @@ impl SearchContact {
             last_asked: Time::ZERO,
             wanted: WantedAnswer::Status,
             lists_asked: 0,
-            has_timed_out: false,
+            is_connected: false,
+            last_timeout: None,
             own_answers: 0,
         }
     }

@@ -29,10 +29,11 @@ use crate::anti_entropy::peer::Peer;
 use crate::base::id::NodeId;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
+use crate::flow::SYNC_TIMEOUT;
 use crate::io::JoinFailure;
 use crate::node::lifecycle::awaited_seeds::SeedAnswer;
 pub(crate) use contact::{ContactOrigin, PeerState, StoredState};
-use contact::{LastAnswer, MemberAdmission, RequestStage, SearchContact, Weight};
+use contact::{LastAnswer, MemberAdmission, RequestStage, SearchContact, TimedOut, Weight};
 use patience::Patience;
 use roster::Roster;
 
@@ -40,6 +41,7 @@ use roster::Roster;
 pub(crate) const PARALLEL_MAX: usize = 8;
 /// A longer probe period replaces this timeout, because it means that the network is slow.
 pub(crate) const JOIN_REQUEST_TIMEOUT: Duration = Duration::from_millis(3000);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(40);
 /// The shortest pause between rounds, so that nodes that start together find each other soon.
 pub(crate) const ROUND: Duration = Duration::from_millis(250);
 
@@ -194,14 +196,18 @@ impl ClusterSearch {
         contact.map_or(WantedAnswer::Status, |contact| contact.wanted)
     }
 
-    /// Whether a request to this address should leave time for a transport that is slow to connect.
-    /// The first one is brief, because a start may wait for its failure.
-    pub(crate) fn is_patient_with(&self, addr: SocketAddr) -> bool {
-        let is_slow = |contact: &SearchContact| {
-            let is_worth_it = contact.origin == ContactOrigin::Seed || contact.member().is_some();
-            contact.has_timed_out && is_worth_it
-        };
-        self.contacts.iter().any(|contact| contact.addr == addr && is_slow(contact))
+    /// The first request is brief, because a start may wait for its failure.
+    pub(crate) fn timeout_for(&self, addr: SocketAddr) -> Duration {
+        let contact = self.contacts.iter().find(|contact| contact.addr == addr);
+        let worth_it =
+            contact.filter(|it| it.origin == ContactOrigin::Seed || it.member().is_some());
+        match worth_it.and_then(|contact| contact.last_timeout) {
+            None => JOIN_REQUEST_TIMEOUT,
+            // Its transport may be slow to connect.
+            Some(TimedOut::Silent) => SYNC_TIMEOUT,
+            // Otherwise a whole fleet would queue up again and again, and leave before its turn.
+            Some(TimedOut::Busy) => BUSY_TIMEOUT,
+        }
     }
 
     /// Who has answered at each seed. `own` is the address of this node.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::contact::{LastAnswer, MemberAdmission, RequestStage, SearchContact, Weight};
+use super::contact::{LastAnswer, MemberAdmission, RequestStage, SearchContact, TimedOut, Weight};
 use super::{
     ClusterSearch, ContactOrigin, JOIN_REQUEST_TIMEOUT, PARALLEL_MAX, PeerState, ROUND,
     SearchSituation, SearchStep, Transfer, WantedAnswer, is_found,
@@ -46,7 +46,13 @@ impl ClusterSearch {
 
         // All others wait for the lowest member, and its requests are too few to matter.
         let leads = situation.lowest.is_none() && situation.live_peers > 0;
-        let longest = if leads { 2 * ROUND } else { PAUSE_MAX };
+        let is_busy = |seed: &SearchContact| seed.last_timeout == Some(TimedOut::Busy);
+        let longest = match leads {
+            true => 2 * ROUND,
+            // The polls of a fleet would take the CPU time that its seeds lack.
+            false if self.seeds().any(is_busy) => BUSY_PAUSE_MAX,
+            false => PAUSE_MAX,
+        };
         let pause = (now.since(self.began) / 2).clamp(ROUND, longest);
         self.round_began = now;
         self.next_round = now + pause.mul_f64(1.0 - JITTER * rng.unit());
@@ -86,7 +92,8 @@ impl ClusterSearch {
     /// A single request asks for the list at once, which matters where each connection is slow.
     fn wanted_first(&self, addr: SocketAddr) -> WantedAnswer {
         let is_single = self.contacts.iter().all(|it| it.request != RequestStage::Pending);
-        let is_slow_seed = is_single && !self.has_list && self.is_patient_with(addr);
+        let is_slow_seed =
+            is_single && !self.has_list && self.timeout_for(addr) > JOIN_REQUEST_TIMEOUT;
         // A balancer that takes turns would lead each request for the list back to this node.
         let is_balancer =
             !self.has_list && self.contacts.iter().any(|it| it.addr == addr && it.own_answers > 0);
@@ -103,6 +110,7 @@ impl ClusterSearch {
         contact.first_asked = contact.first_asked.min(now);
         contact.last_asked = now;
         contact.wanted = wanted;
+        contact.is_connected = false;
 
         if wanted == WantedAnswer::List {
             contact.lists_asked += 1;
@@ -367,6 +375,7 @@ impl ClusterSearch {
 }
 
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BUSY_PAUSE_MAX: Duration = Duration::from_secs(15);
 /// The share by which a pause may be shorter, so that nodes that start together drift apart.
 const JITTER: f64 = 0.25;
 /// Requests to silent hosts leave room for the node's other requests.

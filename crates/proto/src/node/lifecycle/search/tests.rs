@@ -218,6 +218,24 @@ fn repeated_requests_back_off_with_jitter() {
 }
 
 #[test]
+fn only_a_seed_that_accepts_connections_and_does_not_answer_slows_the_search() {
+    let timeout_and_pause = |accepts: bool| {
+        let (mut node, seed) = (Searcher::new(1, 1, 1), member(2).addr);
+        node.search.add_seeds(&[seed]);
+        assert_eq!(node.joins(), [(2, WantedAnswer::List)]);
+        if accepts {
+            node.search.on_connected(seed);
+        }
+
+        node.now = node.now + Duration::from_secs(60);
+        node.search.on_failed(seed, JoinFailure::Timeout);
+        node.steps();
+        (node.search.timeout_for(seed), node.search.next_round.since(node.now) > PAUSE_MAX)
+    };
+    assert_eq!([false, true].map(timeout_and_pause), [(SYNC_TIMEOUT, false), (BUSY_TIMEOUT, true)]);
+}
+
+#[test]
 fn the_answers_of_thousands_of_dead_hosts_are_not_all_kept() {
     let mut node = Searcher::new(3000, 3000, 6);
     assert!(node.meet(|_| false).len() >= 2999);
