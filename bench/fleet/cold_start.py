@@ -20,6 +20,7 @@ from tests.harness import require, usage
 PER_HOST = 10
 LIMIT_SECONDS = 180
 POLL_SECONDS = 0.5
+INCOMPLETE = "agents that were not seen to show all"
 
 Definitions = Mapping[Member, list[dict[str, object]]]
 # Writes the files of all members. Returns their commands, and a token that may read everything.
@@ -47,8 +48,10 @@ RSS; the rest is the program, which the agents of a host share.
 """
 
 
-def prepare_tidings(members: list[Member], services: Definitions) -> tuple[list[list[str]], str]:
-    folder = Path(f"start-tidings-{len(members)}").resolve()
+def prepare_tidings(
+    members: list[Member], services: Definitions, gossip: Mapping[str, str] | None = None
+) -> tuple[list[list[str]], str]:
+    folder = Path(f"cluster-of-{members[0].name}").resolve()
     voters = members[:ADMINISTRATORS]
     secure_hosts.start_cluster(voters, folder)  # only `setup finish` makes the tokens valid
     secure_hosts.setup(members[0], folder, "add", *secure_hosts.named(members[ADMINISTRATORS:]))
@@ -59,7 +62,7 @@ def prepare_tidings(members: list[Member], services: Definitions) -> tuple[list[
     for member in members:
         file = folder / "hosts" / member.name / "services.json"
         file.write_text(json.dumps({"services": services[member]}))
-        member.settings = {"services": str(file)}
+        member.settings = {"services": str(file), **({"gossip": gossip} if gossip else {})}
 
     commands = [secure_hosts.agent_command(member, folder) for member in members]
     return commands, (folder / "operator.token").read_text().strip()
@@ -114,7 +117,7 @@ def measure(members: list[Member], prepare: Prepare) -> dict[str, float]:
 
     return {
         "until all agents show all instances, or the limit, s": took,
-        "agents that were not seen to show all": len(incomplete),
+        INCOMPLETE: len(incomplete),
         "packets of all agents, a second": packets / took,
         "memory (RSS) of an agent, MiB": mean_mib("Rss"),
         "of that private, MiB": mean_mib("Anonymous"),

@@ -11,6 +11,7 @@ import failing_checks
 import many_records
 import most_hosts
 import ordinary_day
+import overload
 import power_cut
 import router
 import sections
@@ -27,6 +28,9 @@ PARTS = {
     "most": ("Traefik at an agent that loses most members, beside Consul", most_hosts.section),
     "day": ("An ordinary day, beside Consul", ordinary_day.section),
     "start": ("A cold start, beside Consul", cold_start.section),
+    "slow": ("A cold start, beside one with slow probes", overload.slow),
+    "starved": ("A minute without CPU time", overload.starved),
+    "frozen": ("Members that keep freezing", overload.frozen),
     "power": ("A power cut", power_cut.section),
     "answers": ("Small answers in a large catalog", small_answers.section),
     "zones": ("The traffic of a change", signed_costs.zones),
