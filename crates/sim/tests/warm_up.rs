@@ -104,6 +104,24 @@ fn a_busy_seed_is_asked_seldom_and_is_joined_once_it_answers() {
 }
 
 #[test]
+fn a_frozen_seed_is_joined_soon_after_its_restart() {
+    for frozen in (20..80).step_by(7) {
+        let mut world = just_started(1, 1);
+        world.pause(0);
+        let newcomer = world.place("newcomer", Config::lan());
+        world.set_join(newcomer, &[0]);
+        world.start(newcomer);
+        world.run_for(frozen * SECOND);
+
+        world.crash(0);
+        world.run_for(3 * SECOND);
+        world.restart(0);
+        let took = world.run_while(3 * SECOND, SECOND / 10, |it| !it.view(newcomer).synced());
+        assert!(took.is_some(), "frozen for {frozen} s");
+    }
+}
+
+#[test]
 fn a_newcomer_fetches_the_list_once_and_sends_none_of_it_back() {
     let mut world = large_cluster();
     let distant = Conditions { latency: Latency::Constant(SECOND / 3), ..Conditions::lan() };

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::contact::{LastAnswer, MemberAdmission, RequestStage, TimedOut, Weight};
+use super::steps::PAUSE_MAX;
 use super::{ClusterSearch, ContactOrigin, PeerState, Transfer, WantedAnswer};
 use crate::anti_entropy::digest::InSync;
 use crate::anti_entropy::peer::Peer;
@@ -15,9 +16,14 @@ use crate::io::JoinFailure;
 impl ClusterSearch {
     pub(crate) fn on_failed(&mut self, addr: SocketAddr, reason: JoinFailure) {
         self.on_answer(addr, LastAnswer::Failure(reason));
-        if let Some(contact) = self.contact(addr).filter(|_| reason == JoinFailure::Timeout) {
+        let Some(contact) = self.contact(addr) else { return };
+        if reason == JoinFailure::Timeout {
             let why = if contact.is_connected { TimedOut::Busy } else { TimedOut::Silent };
             contact.last_timeout = Some(why);
+        } else if contact.last_timeout == Some(TimedOut::Busy) {
+            // Its process may have ended, and the next one would wait out the long pause.
+            contact.last_timeout.take_if(|_| reason == JoinFailure::Refused);
+            self.next_round = self.next_round.min(self.round_began + PAUSE_MAX);
         }
     }
 
