@@ -1,5 +1,6 @@
 """The parts `slow`, `starved` and `frozen`: whether a fleet gets over a lack of CPU time."""
 
+import json
 import os
 import re
 import signal
@@ -18,10 +19,12 @@ from figures import Figures
 from provenance import release
 from secure_hosts import Member, start_cluster
 
-from tests.harness import TIDINGS, usage
+from tests.harness import TIDINGS, require, usage
 
 SLOW_PROBES = {"probe_period": "20s", "probe_timeout": "15s"}
+SETTLING_SECONDS = 15
 STARVED_SECONDS = 60
+RIVALS = 4
 WATCHED_SECONDS = 45
 FREEZES = 12
 FREEZE_SECONDS = 10
@@ -52,7 +55,7 @@ def starved(quick: bool) -> str:
     with fleets.tidings("starved", size) as members:
         read = partial(costs, members)
         core = confine(members)
-        time.sleep(10)
+        time.sleep(SETTLING_SECONDS)
         needed = metering.growth(read, partial(time.sleep, 10)).rate("seconds")
         got = metering.growth(read, partial(occupy, core)).rate("seconds")
 
@@ -69,7 +72,7 @@ def starved(quick: bool) -> str:
 
     return f"""{figures}
 
-{size} idle agents share one core, which a process with a higher priority occupies for
+{size} idle agents share one core, which {RIVALS} processes with a higher priority occupy for
 {STARVED_SECONDS} s. The fleet is then watched for {WATCHED_SECONDS} s. It is calm once no member
 changes its status any more, and it uses at most twice the CPU time that it needs when idle.
 """
@@ -81,7 +84,13 @@ def frozen(quick: bool) -> str:
     figures = Figures(*map(release, binaries))
     for number, binary in enumerate(binaries):
         with fleets.hosts(f"frozen{number}", size) as members:
+            for member, services in cold_start.definitions(members).items():
+                file = Path(f"{member.name}.json").resolve()
+                file.write_text(json.dumps({"services": services}))
+                member.settings = {"services": str(file)}
             start_cluster(members, Path(f"frozen{number}"), binary)
+            time.sleep(SETTLING_SECONDS)
+
             victims = members[size * 7 // 10 :]
             used = metering.growth(partial(costs, members), partial(freeze, victims))
             figures.add("bytes/s of an agent", release(binary), used.rate("bytes") / size)
@@ -90,7 +99,9 @@ def frozen(quick: bool) -> str:
     return f"""{figures}
 
 Three tenths of {size} agents are stopped for {FREEZE_SECONDS} s and run for {THAW_SECONDS} s,
-{FREEZES} times in a row.
+{FREEZES} times in a row. Each agent has {cold_start.PER_HOST} instances. On few cores, most of the
+stopped ones get too little CPU time to refute in each round. Their three returns that are not
+damped then spread over the whole run.
 """
 
 
@@ -125,7 +136,8 @@ os.setpriority(os.PRIO_PROCESS, 0, -20)
 end = time.monotonic() + {STARVED_SECONDS}
 while time.monotonic() < end: pass
 """
-    subprocess.run([sys.executable, "-c", loop], check=True)
+    for process in [subprocess.Popen([sys.executable, "-c", loop]) for _ in range(RIVALS)]:
+        require(process.wait() == 0, "a process could not occupy the core")
 
 
 def freeze(victims: list[Member]) -> None:
