@@ -265,8 +265,8 @@ async fn the_keys_of_members_that_keep_failing_take_limited_memory() {
     let network = Network::seeded(9);
     let [a] = cluster(&network, &Config::lan()).await;
     let large = vec![0; 512 << 10];
-    for number in 0..6 {
-        let pod = joined(network.node(format!("pod-{number}"))).await;
+    for number in 0..11 {
+        let pod = joined(network.node(format!("pod-{number:02}"))).await;
         pod.member_keys().write((0..7).map(|key| (key.to_string(), Some(&large)))).await.unwrap();
         sleep(SECOND).await;
         network.crash(pod.name());
@@ -276,5 +276,6 @@ async fn the_keys_of_members_that_keep_failing_take_limited_memory() {
     let held = a.query(|view, _| {
         Vec::from_iter(view.member_keys_since(0).map(|member| member.name.to_string()))
     });
-    assert_eq!(held.await.unwrap(), ["pod-2", "pod-3", "pod-4", "pod-5"]);
+    // Nine times 3.5 MiB fit into 32 MiB.
+    assert_eq!(held.await.unwrap(), Vec::from_iter((2..11).map(|n| format!("pod-{n:02}"))));
 }

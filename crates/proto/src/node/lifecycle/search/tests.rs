@@ -227,7 +227,7 @@ fn only_a_seed_that_accepts_connections_and_does_not_answer_slows_the_search() {
             node.search.on_connected(seed);
         }
 
-        node.now = node.now + Duration::from_secs(60);
+        node.now += Duration::from_secs(60);
         node.search.on_failed(seed, JoinFailure::Timeout);
         node.steps();
         (node.search.timeout_for(seed), node.search.next_round.since(node.now) > PAUSE_MAX)
