@@ -81,10 +81,15 @@ function keepDigits(_, value, context) {
 
 // Asks for `url` at once, and then again and again while the page is visible; `once` asks only
 // when `url`, `version` or the token changes. After an error, the last `data` stays, with its time `at`.
-// Without a `url`, it asks nothing.
-export function usePoll(url, { once, version, every = POLL_MS, ...options } = {}) {
+// A refusal and a new token drop it, unless it `stays`. Without a `url`, it asks nothing.
+export function usePoll(url, { once, version, stays, every = POLL_MS, ...options } = {}) {
   const [state, setState] = useState({});
   const again = useRef(null);
+  useEffect(() => {
+    const forget = () => stays || setState({});
+    addEventListener("token", forget);
+    return () => removeEventListener("token", forget);
+  }, []);
   useEffect(() => {
     if (!url) return;
     let timer;
@@ -96,7 +101,8 @@ export function usePoll(url, { once, version, every = POLL_MS, ...options } = {}
       if (mine !== turn) return;
       const fresh = answer.error ? answer : { ...answer, url, at: Date.now(), error: null };
       // A refusal replaces the list, so the number of its rows goes too.
-      setState((old) => ({ ...(old.url === url && old), ...(answer.error?.status && { total: 0 }), ...fresh }));
+      const isKept = stays || answer.error?.status !== 403;
+      setState((old) => ({ ...(old.url === url && isKept && old), ...(answer.error?.status && { total: 0 }), ...fresh }));
       if (!once) timer = setTimeout(askIfSeen, answer.error?.status === 403 ? REFUSED_POLL_MS : every);
     }
     const askIfSeen = () => document.hidden || ask();

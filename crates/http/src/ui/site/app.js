@@ -59,7 +59,8 @@ const Unnameable = ({ view, name, site, parameters: { keyspace } }) => html`<${C
 function Page() {
   const route = useRoute();
   const [changesToken, setChangesToken] = useState(false);
-  const poll = usePoll(path("tidings/overview"));
+  // The view stays while the page is locked, so that a mistyped token loses nothing that was typed.
+  const poll = usePoll(path("tidings/overview"), { stays: true });
   const cluster = poll.data;
   const isLocked = poll.error?.status === 403;
   const isOld = useIsOld(poll.at) || Boolean(poll.error);
@@ -71,7 +72,7 @@ function Page() {
   const tabs = TABS.filter(isOffered);
   useEffect(() => {
     const place = route.name ?? route.parameters.key ?? TABS.find(([, it]) => it && it === tab)?.[0];
-    const where = site ? [site] : [cluster?.cluster, sites.own];
+    const where = isLocked ? [] : site ? [site] : [cluster?.cluster, sites.own];
     document.title = [...where, place, verdict.summary, "Tidings"].filter(Boolean).map(visible).join(" · ");
   });
   function enter(token) {
@@ -82,8 +83,8 @@ function Page() {
     <header class="top">
       <a id="product" href="#/">Tidings</a>
       <div id="where">
-        ${cluster && (cluster.sites || site) && html`<${SiteMenu} sites=${sites} view=${REMOTE_VIEWS.has(tab) ? tab : "services"} />`}
-        ${cluster && html`<span class="clipped"><${Source} cluster=${cluster} sites=${sites} /></span>`}
+        ${cluster && !isLocked && (cluster.sites || site) && html`<${SiteMenu} sites=${sites} view=${REMOTE_VIEWS.has(tab) ? tab : "services"} />`}
+        ${cluster && !isLocked && html`<span class="clipped"><${Source} cluster=${cluster} sites=${sites} /></span>`}
       </div>
       <span id="live">
         <span>${cluster && !isLocked && (isOld ? "not live" : html`live${!site && html`<span class="version"> · version ${cluster.version}</span>`}`)}</span>
@@ -135,7 +136,7 @@ function componentOf({ view, name, parameters: { keyspace = "kv" } }, site) {
 
 function View({ route, cluster, site, isOld, hidden }) {
   const { view, name, parameters, place } = route;
-  const Shown = componentOf(route, site);
+  const Shown = hidden && !view ? Empty : componentOf(route, site);
   const [main, before] = [useRef(), useRef(place)];
   useEffect(() => {
     if (before.current === place) return;

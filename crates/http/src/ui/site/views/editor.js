@@ -10,11 +10,13 @@ import { Value } from "../value.js";
 export const versionOf = (entry) =>
   entry && (entry.Dot ? `${entry.Dot.writer}:${JSON.stringify(entry.Dot.seq)}` : JSON.stringify(entry.ModifyIndex));
 
-export function Editor({ entry, isFresh, name, cluster, change }) {
+export function Editor({ entry, isRead, isFresh, name, cluster, change }) {
   const [draft, setDraft] = useState(null); // {text, began, sent}: the entry that it builds on, and the last value sent
   const [doomed, setDoomed] = useState(null); // the entry that the user is asked about
   const [outcome, setOutcome] = useState({});
   useUnsaved(draft !== null);
+  // A draft outlasts a change of the token, but shows only to one that may read the key.
+  if (!isRead) return null;
 
   // If the key has expired or was deleted meanwhile, it comes back with the properties that it had.
   const model = entry ?? draft?.began;

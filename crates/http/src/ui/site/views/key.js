@@ -53,8 +53,8 @@ function StoredKey({ cluster, place, search }) {
     <//>
     <${Card} title="Value" wide>
       <${Answer} of=${found} show=${() => facts(entry, isStrong, cluster.now_ms)} />
-      ${found.at && html`<${Editor} key="editor" entry=${entry} isFresh=${!found.error} name=${key}
-        cluster=${cluster.cluster} change=${change} />`}
+      <${Editor} key="editor" entry=${entry} isRead=${Boolean(found.at)} isFresh=${!found.error} name=${key}
+        cluster=${cluster.cluster} change=${change} />
       <${Command} line=${command("kv get", [bytes], keyspaceFlag(keyspace))} />
     <//>
     ${found.at && !isStrong && html`

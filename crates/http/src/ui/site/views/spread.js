@@ -46,7 +46,7 @@ function useTrace(urlFor, version) {
       if (isFollowing) timer = setTimeout(ask, POLL_MS, trace);
     }
 
-    addEventListener("token", () => ask(), { signal: listening.signal });
+    addEventListener("token", () => (setState({}), ask()), { signal: listening.signal });
     ask();
     return () => {
       listening.abort();
