@@ -47,7 +47,8 @@ fn a_snapshot_of_version_1_restores_every_kind_of_record_in_a_new_cluster() {
     fs::copy(VERSION_1, new.dir.path().join("file")).unwrap();
     new.ok("kv restore file");
     old.ok("flag rollback theme"); // what becomes of a stopped stage
-    for read in ["kv backup -", "kv export", "flag get theme"] {
+    assert_eq!(new.content(), old.content());
+    for read in ["kv export", "flag get theme"] {
         assert_eq!(new.ok(read), old.ok(read));
     }
     // The further columns have the sizes and the writers.
@@ -98,7 +99,7 @@ fn a_restore_undoes_changes_and_deletes_at_all_members_and_can_be_repeated() {
     let a = Site::filled();
     let b = Site::start("b", &["--join", &a.agent.gossip]);
     a.ok("flag rollback theme");
-    let saved = a.ok("kv backup -");
+    let saved = a.content();
     a.ok("kv backup file");
     let changes = [
         "kv update hits add 100",
@@ -115,7 +116,7 @@ fn a_restore_undoes_changes_and_deletes_at_all_members_and_can_be_repeated() {
         damage.iter().for_each(|line| drop(b.ok(line)));
         eventually("the damage spreads", same);
         a.ok("kv restore file");
-        assert_eq!(a.ok("kv backup -"), saved);
+        assert_eq!(a.content(), saved);
         eventually("the restore spreads", same);
     }
 }
@@ -359,6 +360,41 @@ fn a_restored_stage_tolerates_what_the_saved_one_did() {
     assert!(site.ok("flag list").contains("of which 2.5 % may fail"));
 }
 
+#[test]
+fn a_backup_that_may_not_read_the_acls_fails_and_displaces_none() {
+    let (read, management) = ("r".repeat(32), "m".repeat(32));
+    let mut tokens = tempfile::NamedTempFile::new().unwrap();
+    writeln!(tokens, "read {read}\nmanagement {management}").unwrap();
+    let file = tokens.path().to_str().unwrap();
+    let site = Site::start("a", &["--http-tokens", file, "--acl-default-policy", "deny"]);
+    let save = |token: &str| {
+        let mut command = site.command("backup all --keep 1");
+        let code = command.env("TIDINGS_TOKEN", token).output().unwrap().status.code();
+        let folders = fs::read_dir(site.dir.path().join("all")).unwrap().flatten();
+        (
+            code,
+            Vec::from_iter(folders.map(|it| it.path()).filter(|it| it.join("manifest").exists())),
+        )
+    };
+
+    let (code, whole) = save(&management);
+    assert_eq!((code, whole.len()), (Some(0), 1));
+    assert_eq!(save(&read), (Some(1), whole));
+}
+
+#[test]
+fn a_survivor_does_not_double_a_restored_counter() {
+    let (survivor, rebuilt) = (Site::start("a", &[]), Site::start("b", &[]));
+    survivor.ok("kv update hits add 100");
+    survivor.ok("kv put last 1");
+    survivor.ok("kv backup file --prefix hits");
+    rebuilt.ok(&format!("kv restore {}", survivor.dir.path().join("file").display()));
+
+    rebuilt.ok(&format!("join {}", survivor.agent.gossip));
+    eventually("they merge", || rebuilt.run("kv get last").status.success().then_some(()));
+    assert_eq!(rebuilt.ok("kv get hits").trim(), "100");
+}
+
 fn many_keys(count: usize) -> String {
     let entries = (0..count).map(|n| json!({ "key": format!("k{n}"), "value": "dg==" }));
     entries.collect::<Value>().to_string()
@@ -388,6 +424,18 @@ impl Site {
         assert_eq!(site.agent.request("PATCH", "/v1/tidings/kv/kv/owner", sibling).status, 200);
         assert_eq!(site.agent.put("/v1/kv/%FF?flags=18446744073709551615", b"\0\xff").status, 200);
         site
+    }
+
+    /// The records of a snapshot, without the writes that they name.
+    fn content(&self) -> Vec<Value> {
+        let read = |line: &str| {
+            let mut record: Value = serde_json::from_str(line).unwrap();
+            let bodies = record.as_object_mut()?.values_mut().filter_map(Value::as_object_mut);
+            bodies.for_each(|body| drop(body.remove("written")));
+            Some(record)
+        };
+        // The last line has the checksum.
+        self.ok("kv backup -").lines().rev().skip(1).filter_map(read).collect()
     }
 
     fn write(&self, text: &str) {

@@ -37,7 +37,7 @@ fn keys_with_ttls_in_nanoseconds_survive_a_restart_a_join_and_a_restore() {
 }
 
 #[test]
-fn a_backup_warns_until_a_peer_has_supplied_a_skipped_record() {
+fn a_backup_fails_until_a_peer_has_supplied_a_skipped_record() {
     let dir = tempfile::tempdir().unwrap();
     // At a new address, a member would first have to wait for its name.
     let addresses = [free_address(), free_address(), free_address()];
@@ -59,16 +59,18 @@ fn a_backup_warns_until_a_peer_has_supplied_a_skipped_record() {
 
     let (a, _d) = (start_a(), start_d());
     eventually("a is connected", || (a.get("/readyz?connected").status == 200).then_some(()));
-    let saved = run(&dir, &a, "backup early");
-    assert!(text(&saved.stdout).contains("may lack keys"), "{saved:?}");
-    for output in [saved, run(&dir, &a, "kv backup file"), run(&dir, &a, "kv export")] {
+    for (words, code) in [("backup early", 1), ("kv backup file", 1), ("kv export", 0)] {
+        let output = attempt(&dir, &a, words);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert!(text(&output.stderr).contains("keys may be missing"), "{output:?}");
     }
     let agreement = a.get("/v1/tidings/agreement?timeout=100ms");
     assert!(agreement.status == 504 && agreement.text().contains("members that are down"));
 
     let restored = start(&dir, "c", &[]);
-    run(&dir, &restored, "restore early");
+    for words in ["restore early", "kv restore file"] {
+        assert!(text(&run(&dir, &restored, words).stderr).contains("is incomplete"), "{words}");
+    }
     assert_eq!(restored.get("/v1/kv/other?raw").text(), "held");
 
     let _b = start_b();
@@ -116,12 +118,15 @@ fn start(dir: &TempDir, name: &str, flags: &[&str]) -> Agent {
     agent
 }
 
-/// The command has to succeed.
-fn run(dir: &TempDir, agent: &Agent, words: &str) -> Output {
+fn attempt(dir: &TempDir, agent: &Agent, words: &str) -> Output {
     let mut command = tidings();
     command.current_dir(dir).args(["--http-addr", &agent.http]).args(words.split(' '));
+    command.output().unwrap()
+}
 
-    let output = command.output().unwrap();
+/// The command has to succeed.
+fn run(dir: &TempDir, agent: &Agent, words: &str) -> Output {
+    let output = attempt(dir, agent, words);
     assert!(output.status.success(), "{words}: {output:?}");
     output
 }

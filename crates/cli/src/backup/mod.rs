@@ -97,18 +97,13 @@ pub(crate) struct Source {
     /// signed keys.
     #[arg(long)]
     gossip_only: bool,
-    /// Each record names its write.
-    #[arg(skip)]
-    with_writes: bool,
 }
 
 pub(crate) fn save_snapshot(
     agent: &Client,
     SaveSnapshot { file, part, source }: SaveSnapshot,
 ) -> Result<(), Failure> {
-    if save::save(agent, &file, &part.selection()?, &source, None)? == Extent::Isolated {
-        return Err(incomplete("the snapshot"));
-    }
+    save::save(agent, &file, &part.selection()?, &source, None)?.require_whole("the snapshot")?;
     if source.has_store(agent) {
         print_error("the snapshot leaves out the store: `tidings backup` saves everything");
     }
@@ -126,26 +121,21 @@ pub(crate) fn restore_snapshot(agent: &Client, flags: RestoreSnapshot) -> Result
     Ok(())
 }
 
-/// The failure of a command that has saved what an isolated agent has.
-fn incomplete(what: &str) -> Failure {
-    Failure::Failed(format!("{what} is saved but incomplete, because {}", CommandError::Isolated))
-}
-
 fn warn_of_incomplete(what: &str) {
     warn(&format!(
-        "{what} is incomplete: its agent was isolated, so it may have old values, and may lack \
-         keys, the strong ones among them"
+        "{what} is incomplete: its agent was isolated or lacked records, so it may have old values, \
+         and may lack keys, the strong ones among them"
     ));
 }
 
 /// Saves all keys of an agent. `expected` is about their number.
 pub(crate) fn save_all(agent: &Client, file: &Path, expected: u64) -> Result<Extent, Failure> {
-    save::save(agent, file, &Selection::new(None, None), &Source::of_backup(), Some(expected))
+    save::save(agent, file, &Selection::new(None, None), &Source::default(), Some(expected))
 }
 
 pub(crate) fn save_acl(agent: &Client, file: &Path) -> Result<Extent, Failure> {
     let selection = Selection::new(Some(ACL.to_owned()), None);
-    save::save(agent, file, &selection, &Source::of_backup(), None)
+    save::save(agent, file, &selection, &Source::default(), None)
 }
 
 pub(crate) fn restore_all(agent: &Client, file: &Path) -> Result<(), Failure> {
@@ -182,7 +172,7 @@ impl Part {
 type Records = Box<dyn Iterator<Item = Result<Record, Failure>>>;
 
 /// Whether a snapshot has all keys of the cluster, as far as its agent knows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Extent {
     Complete,
     WithoutSkippedRecords,
@@ -190,11 +180,19 @@ pub(crate) enum Extent {
     Isolated,
 }
 
-impl Source {
-    fn of_backup() -> Source {
-        Source { with_writes: true, ..Source::default() }
+impl Extent {
+    /// Fails a command that has saved only what its agent has.
+    fn require_whole(self, what: &str) -> Result<(), Failure> {
+        let why = match self {
+            Extent::Complete => return Ok(()),
+            Extent::WithoutSkippedRecords => "this agent has skipped corrupt records".to_owned(),
+            Extent::Isolated => CommandError::Isolated.to_string(),
+        };
+        Err(Failure::Failed(format!("{what} is saved but incomplete, because {why}")))
     }
+}
 
+impl Source {
     fn records(&self, agent: &Client, selection: &Selection) -> Result<(Records, Extent), Failure> {
         let Some(dir) = &self.data_dir else {
             let (records, extent) = self.download(agent, selection)?;
@@ -248,8 +246,8 @@ impl Source {
         let part = selection.keyspace.as_ref().map(|name| {
             format!("keyspace={}&prefix={}", segment(name), segment_of_bytes(&selection.prefix))
         });
-        let options = [(self.gossip_only, "gossip-only"), (self.with_writes, "with-writes")];
-        let options = options.into_iter().filter_map(|(is_on, name)| is_on.then_some(name));
+        // An agent of 0.9 names the writes only if it is asked.
+        let options = self.gossip_only.then_some("gossip-only").into_iter().chain(["with-writes"]);
         let query = Vec::from_iter(part.as_deref().into_iter().chain(options));
         let (body, agent) =
             (agent.download(&format!("{ROUTE}?{}", query.join("&")))?, agent.clone());

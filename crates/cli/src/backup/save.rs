@@ -46,7 +46,7 @@ pub(super) fn save(
     }
     let (records, extent) = records_to_save(agent, selection, source)?;
     // Old keys must not replace a better snapshot.
-    let (file, partial) = match extent == Extent::Isolated && is_worth_keeping(file) {
+    let (file, partial) = match extent != Extent::Complete && is_worth_keeping(file) {
         true => {
             let beside = file.with_added_extension("incomplete");
             let partial = Replacement::begin(&beside).map_err(failed)?;
@@ -135,8 +135,8 @@ fn write(
 ) -> Result<u64, Failure> {
     let (mut out, mut keys) = (BufWriter::new(out), 0);
     let mut writer = match extent {
-        Extent::Isolated => Writer::incomplete(),
-        Extent::Complete | Extent::WithoutSkippedRecords => Writer::default(),
+        Extent::Complete => Writer::default(),
+        Extent::WithoutSkippedRecords | Extent::Isolated => Writer::incomplete(),
     };
     for record in records {
         let record = record?;

@@ -33,7 +33,6 @@ pub(super) async fn save(
         ApiError::unless(app.acl().is_some(), "acl write, on an agent with ACLs")?;
         caller.write(Resource::Acl, "")?;
     }
-    let with_writes = query.has("with-writes");
     let take = move |view: &View<'_>, in_use: &mut InUse| {
         // An agent that has not found its cluster would give an empty backup that looks complete.
         view.why_not_synced().map_or(Ok(()), Err).map_err(Error::Refused)?;
@@ -44,7 +43,6 @@ pub(super) async fn save(
             entries
         });
         let capture = capture.map_err(|why| ApiError::new(StatusCode::NOT_FOUND, why))?;
-        let capture = if with_writes { capture.with_writes(view) } else { capture };
         let is_isolated = matches!(view.connection(), ConnectionState::Isolated { .. });
         Ok::<_, ApiError>((capture, signatures, is_isolated, view.awaits_skipped_records()))
     };

@@ -58,11 +58,13 @@ impl Capture {
             with_policies,
             with_writes: BTreeSet::new(),
             now: view.now(),
-        })
+        }
+        .with_writes(view))
     }
 
-    /// Lets the records name their writes. Signed state has none that another member would know.
-    pub fn with_writes(mut self, view: &View<'_>) -> Capture {
+    /// Lets the records name their writes, or a restored counter would count twice once a former
+    /// member joins. Signed state has none that another member would know.
+    fn with_writes(mut self, view: &View<'_>) -> Capture {
         for (keyspace, _) in self.keyspaces.iter_mut().filter(|(it, _)| !view.is_signed(&it.name)) {
             let declaration = view.entry(POLICIES, keyspace.name.as_bytes());
             keyspace.written = declaration.as_ref().and_then(Written::of);

@@ -1,4 +1,4 @@
-//! The write that a record of a whole backup has saved. With it, a restore can yield to later writes.
+//! The write that a record of a snapshot has saved. With it, a restore can yield to later writes.
 
 use serde::{Deserialize, Serialize};
 use tidings::NodeId;

@@ -20,10 +20,6 @@ pub(super) fn save(agent: &Client, folder: &Path) -> Result<Option<(Checksum, Ex
     match answer.status {
         // The agent has no ACLs.
         StatusCode::NOT_IMPLEMENTED | StatusCode::NOT_FOUND => Ok(None),
-        StatusCode::FORBIDDEN => {
-            warn("the backup leaves out the ACLs, which need a token with `acl` write");
-            Ok(None)
-        }
         _ => {
             answer.into_body()?;
             let path = folder.join(ACL_FILE);

@@ -17,7 +17,6 @@ use std::path::PathBuf;
 use tidings_server::api::status::{Connection, Status};
 use tidings_server::failure::Failure;
 
-use crate::backup::{Extent, incomplete};
 use crate::client::Client;
 use crate::input::read_json;
 use crate::output::plain;
@@ -56,10 +55,7 @@ pub(crate) fn save(agent: &Client, flags: &Backup) -> Result<(), Failure> {
         Some(keep) => series::extend(&flags.folder, keep, |folder| save::save(agent, folder)),
         None => save::save(agent, &flags.folder),
     };
-    match saved.map_err(|failure| with_rights(failure, rights))? {
-        Extent::Complete | Extent::WithoutSkippedRecords => Ok(()),
-        Extent::Isolated => Err(incomplete("the backup")),
-    }
+    saved.map_err(|failure| with_rights(failure, rights))?.require_whole("the backup")
 }
 
 pub(crate) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {

@@ -21,13 +21,10 @@ pub(super) fn save(agent: &Client, folder: &Path) -> Result<Extent, Failure> {
         unfinished(failure, &format!("the backup {folder:?} is unfinished and was discarded"))
     })?;
 
-    let outcome = match extent {
-        Extent::Complete => "is complete",
-        Extent::WithoutSkippedRecords => "can be restored, but may lack keys",
-        // The command fails, and a closed output must not turn that into a success.
-        Extent::Isolated => return Ok(extent),
-    };
-    print_line(&format!("The backup of the cluster {:?} {outcome}.", cluster.name))?;
+    // Otherwise the command fails, and a closed output must not turn that into a success.
+    if extent == Extent::Complete {
+        print_line(&format!("The backup of the cluster {:?} is complete.", cluster.name))?;
+    }
     Ok(extent)
 }
 
@@ -51,12 +48,13 @@ fn save_files(
     let members = super::holders::save(agent, cluster)?;
 
     // The state of the agent can change between two files.
-    let incomplete =
-        cluster.is_isolated || [Some(extent), acl_extent].contains(&Some(Extent::Isolated));
+    let of_agent = cluster.is_isolated.then_some(Extent::Isolated);
+    let extent = acl_extent.into_iter().chain(of_agent).fold(extent, Extent::max);
+    let incomplete = extent != Extent::Complete;
     let cluster = cluster.name.clone();
     let manifest =
         Manifest { cluster, taken_ms, consensus, store, snapshot, acl, members, incomplete };
-    Ok((manifest, if incomplete { Extent::Isolated } else { extent }))
+    Ok((manifest, extent))
 }
 
 /// An isolated agent may lack a quorum, and then saves the rest.

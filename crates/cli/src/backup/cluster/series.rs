@@ -21,7 +21,7 @@ const LOCK_FILE: &str = ".lock";
 #[derive(Default)]
 struct Series {
     complete: Vec<PathBuf>,
-    /// Those of an isolated agent.
+    /// Those of an agent that was isolated, or lacked records.
     incomplete: Vec<PathBuf>,
     unfinished: Vec<PathBuf>,
 }
@@ -53,8 +53,8 @@ pub(super) fn extend(
 
     // The new one is not among these, so it stays even if the clock was set back.
     let displaced = match extent {
-        Extent::Isolated => 0,
-        _ => earlier.complete.len().saturating_sub(keep.get() - 1),
+        Extent::Isolated | Extent::WithoutSkippedRecords => 0,
+        Extent::Complete => earlier.complete.len().saturating_sub(keep.get() - 1),
     };
     let outdated = [&earlier.complete[..displaced], &earlier.incomplete].concat();
     outdated.iter().try_for_each(|folder| remove(folder))?;
