@@ -94,6 +94,7 @@ impl Folder {
         let mut inventory = Inventory::parse(&folder.read(INVENTORY)?).map_err(failed(&file))?;
         inventory.check().map_err(failed(&file))?;
         folder.read_state(&mut inventory)?;
+        inventory.default_to_rechecks();
 
         // While the authority is offline, the last command that had it knows best.
         if folder.has(LIST) {

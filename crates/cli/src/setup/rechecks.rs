@@ -5,9 +5,22 @@ use serde_json::json;
 use tidings_server::config::strong::ALL_KEYS;
 use toml::{Table, Value};
 
+use super::document;
 use super::inventory::{Access, Host, Inventory};
 
 impl Inventory {
+    /// Writes `recheck = true` into a file that was never applied, as `init` does. A running cluster
+    /// needs two steps for that, so it keeps what it has.
+    pub(super) fn default_to_rechecks(&mut self) {
+        let is_new = self.id.is_none() && self.state.hosts.is_empty() && !self.has_own_state();
+        let has_chosen = self.text.parse().is_ok_and(|all: Table| all.contains_key("recheck"))
+            || self.settings.contains_key("acl_recheck");
+        if is_new && !has_chosen {
+            self.recheck = true;
+            self.text = document::set(&self.text, "recheck", Some(&true.into()));
+        }
+    }
+
     /// This includes the first of the two steps of a running cluster.
     pub(super) fn has_rechecks(&self) -> bool {
         let setting = self.settings.get("acl_recheck").and_then(Value::as_str);

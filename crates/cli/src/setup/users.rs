@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use tidings_server::failure::Failure;
 
 use super::files::Files;
-use super::folder::{Folder, REDIS_PASSWORD, SECRET, USERS, failed, is_secret};
+use super::folder::{Folder, REDIS_PASSWORD, SECRET, USERS, failed, is_secret, names_in, next};
 use super::inventory::Inventory;
 use super::merging;
 
@@ -25,6 +25,7 @@ pub(super) fn password_file(user: &str) -> String {
 
 /// A user that the hosts have already keeps its password, so that its clients go on working.
 pub(super) fn create_passwords(folder: &Folder, inventory: &Inventory) -> Result<(), Failure> {
+    delete_former_passwords(folder, inventory)?;
     for user in inventory.redis_users.keys().filter(|user| !folder.has(&password_file(user))) {
         let present = of_all_hosts(folder, inventory)?;
         let words = line_of(&present, user).unwrap_or_default().split_whitespace();
@@ -32,6 +33,18 @@ pub(super) fn create_passwords(folder: &Folder, inventory: &Inventory) -> Result
         match words.filter_map(|word| word.strip_prefix('>')).find(|word| is_secret(word)) {
             Some(password) => folder.write(&password_file(user), &format!("{password}\n"))?,
             None => folder.create_secret(&password_file(user))?,
+        }
+    }
+    Ok(())
+}
+
+/// Rotations skip a user that was removed, so its old password would work again if it returned.
+fn delete_former_passwords(folder: &Folder, inventory: &Inventory) -> Result<(), Failure> {
+    for name in names_in(folder.root())? {
+        let user = name.strip_prefix("redis-").and_then(|rest| rest.strip_suffix(".password"));
+        if user.is_some_and(|user| !inventory.redis_users.contains_key(user)) {
+            folder.delete(&folder.path(&next(&name)))?;
+            folder.delete(&folder.path(&name))?;
         }
     }
     Ok(())

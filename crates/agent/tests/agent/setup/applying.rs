@@ -75,10 +75,11 @@ fn the_example_of_the_manual_becomes_a_cluster_however_it_is_saved() {
             let desk = Desk::with_file(&text);
             let report = desk.apply();
             let kept = desk.read(FILE);
-            let is_added =
-                |line: &str| line.starts_with("id = ") || line.starts_with("applied_with = ");
+            let is_added = |line: &str| {
+                ["id = ", "applied_with = ", "recheck = true"].iter().any(|it| line.starts_with(it))
+            };
             let kept = kept.lines().filter(|line| !is_added(line));
-            assert!(kept.map(str::trim).eq(example().lines()), "only two lines are added");
+            assert!(kept.map(str::trim).eq(example().lines()), "only three lines are added");
             assert_eq!(desk.path("x").metadata().unwrap().permissions().mode() & 0o777, 0o700);
 
             let image = String::from_iter(files(&desk.path("x/groups/web")).into_values());

@@ -43,6 +43,18 @@ fn a_new_cluster_has_rechecks_and_only_watchers_and_gateways_get_a_token() {
 }
 
 #[test]
+fn the_first_apply_turns_rechecks_on_unless_the_file_has_chosen() {
+    for (choice, has_rechecks) in [("", true), ("recheck = false\n", false)] {
+        let desk = Desk::with_file(&format!("{choice}{CLUSTER}secrets = 'issuer'\n"));
+        for _ in 0..2 {
+            desk.run("setup apply x");
+            let settings = desk.read("x/hosts/a/agent.toml");
+            assert_eq!(settings.contains("acl_recheck = \"require\""), has_rechecks, "{settings}");
+        }
+    }
+}
+
+#[test]
 fn an_earlier_folder_gets_the_tokens_only_with_the_first_of_its_two_steps() {
     // This is the state of a folder that 0.8 has written with `--recheck`.
     let desk = with_watcher_and_gateway();

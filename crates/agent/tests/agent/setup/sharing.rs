@@ -157,6 +157,22 @@ fn the_removal_of_a_redis_user_is_a_step() {
 }
 
 #[test]
+fn a_redis_user_that_returns_gets_a_new_password() {
+    let desk = Desk::with_cluster();
+    let user = "\n[redis_users]\nshop = '~shop:* +@all'\n";
+    let passwords = [(); 2].map(|()| {
+        desk.edit(FILE, |text| format!("{text}{user}"));
+        desk.run("setup apply x");
+        let password = desk.read("x/redis-shop.password");
+
+        desk.edit(FILE, |text| text.replace(user, ""));
+        desk.run("setup apply x");
+        password
+    });
+    assert_ne!(passwords[0], passwords[1]);
+}
+
+#[test]
 fn a_new_key_of_the_pool_is_a_step() {
     let desk = Desk::with_cluster();
     desk.run("setup add x gate=127.0.0.5 --gateway gate --pool pool");
