@@ -1,10 +1,11 @@
-//! Keeps the latest alarms, user events and changes of members in the order of their arrival.
+//! Keeps the latest alarms, user events and changes of members.
 
 mod alarms;
+mod events;
 mod filter;
 mod members;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidings::Event;
@@ -15,25 +16,16 @@ use tokio::time::Instant;
 
 use self::alarms::Alarms;
 pub use self::alarms::{AlarmRecord, Cause};
+use self::events::EventList;
+pub use self::events::Listed;
 pub use self::filter::EventFilter;
 use self::members::MemberChanges;
-
-/// User events kept, as many as in Consul.
-const EVENTS_MAX: usize = 256;
-
-/// A user event that was meant for this node.
-#[derive(Debug)]
-pub struct Listed {
-    pub event: UserEvent,
-    pub filter: EventFilter,
-    pub arrived: Instant,
-}
 
 /// The latest alarms, user events and changes of members.
 pub struct Journal {
     /// Whether an event with this filter is meant for this node.
     admits: Box<dyn Fn(&EventFilter) -> bool + Send + Sync>,
-    events: Mutex<VecDeque<Arc<Listed>>>,
+    events: Mutex<EventList>,
     /// By the name of the event. `None` stands for all.
     arrivals: Mutex<Subscriptions<Option<String>>>,
     alarms: Mutex<Alarms>,
@@ -98,7 +90,7 @@ impl Journal {
 
     /// The latest user events, the newest last.
     pub fn events(&self) -> Vec<Arc<Listed>> {
-        self.events.lock().map(|events| events.iter().cloned().collect()).unwrap_or_default()
+        self.events.lock().map(|mut events| events.read()).unwrap_or_default()
     }
 
     /// Changes when a user event with this name arrives or, without a name, any.
@@ -122,10 +114,7 @@ impl Journal {
         };
         let name = event.name.to_string();
         if let Ok(mut events) = self.events.lock() {
-            if events.len() == EVENTS_MAX {
-                events.pop_front();
-            }
-            events.push_back(Arc::new(Listed { event, filter, arrived: Instant::now() }));
+            events.add(Listed { event, filter, arrived: Instant::now() });
         }
 
         let mut arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,8 +1,12 @@
 //! Tests what Consul's tools ask about the agent: members, coordinates and events.
 
+use std::time::Duration;
+
 use serde_json::json;
 
-use crate::support::{Agent, eventually};
+use crate::support::shared::browse::cluster;
+use crate::support::shared::catalog::each;
+use crate::support::{Agent, eventually, sleep};
 
 #[test]
 fn members_have_the_tags_that_consul_prints() {
@@ -127,4 +131,18 @@ fn odd_requests_get_the_status_that_consul_gives() {
         assert_eq!(agent.get(path).status, status, "{path}");
     }
     assert_eq!(agent.get("/v1/coordinate/nodes?segment=other").json(), json!([]));
+}
+
+#[test]
+fn events_that_arrive_by_a_sync_are_listed_in_the_order_of_their_firing() {
+    let agents = cluster(&["a", "b", "c"], &[]);
+    let names = Vec::from_iter((0..8).map(|number| format!("v{number}")));
+    for (name, agent) in names.iter().zip(agents.iter().cycle()) {
+        assert_eq!(agent.put(&format!("/v1/event/fire/{name}"), b"").status, 200);
+        sleep(Duration::from_secs(1));
+    }
+
+    let late = Agent::start("late", &["--join", &agents[0].gossip]);
+    sleep(Duration::from_secs(10));
+    assert_eq!(each(&late, "event/list", "/Name"), json!(names));
 }
