@@ -56,6 +56,33 @@ fn a_sync_with_a_record_of_acls_is_not_compressed() {
 }
 
 #[test]
+fn with_acls_a_right_guess_at_a_secret_costs_as_many_bytes_as_a_wrong_one() {
+    let text = |seed: u64| Vec::from_iter((0..400).map(|n| (n * n * seed % 251) as u8));
+    let saved_by_the_right_guess = |has_acls: bool| {
+        let [wrong, right] = [text(2), text(1)].map(|guess| {
+            let mut world = joined(1, WorldConfig::default(), 2, &Config::lan());
+            if has_acls {
+                let writes = vec![(b"token".to_vec(), Some(b"secret".to_vec()))];
+                world.command(0, Command::Write { keyspace: ACL.to_owned(), writes });
+            }
+            world.run_for(WAIT);
+
+            let padding = (b"padding".to_vec(), Some(VALUE.to_vec()));
+            let secret = (b"secret".to_vec(), Some(text(1)));
+            let writes = vec![(b"guess".to_vec(), Some(guess)), secret, padding];
+            world.command(0, Command::Write { keyspace: "kv".to_owned(), writes });
+            world.run_for(WAIT);
+            assert_eq!(world.get(1, "secret"), Some(text(1)));
+            let sent = world.traffic(0);
+            sent.stream_bytes_sent + sent.bytes_sent
+        });
+        wrong.abs_diff(right)
+    };
+    assert!(saved_by_the_right_guess(false) > 100);
+    assert_eq!(saved_by_the_right_guess(true), 0);
+}
+
+#[test]
 fn a_large_value_of_one_letter_costs_each_member_a_hundredth_of_its_size() {
     let mut world = joined(2, WorldConfig::default(), 10, &Config::lan());
     world.run_for(WAIT);

@@ -65,6 +65,7 @@ use std::time::Duration;
 
 use crate::base::clocks::Hlc;
 use crate::base::hash::HashKey;
+use crate::base::policy::ACL;
 use crate::base::policy::LOGS;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
@@ -259,6 +260,7 @@ impl Node {
         self.detect_pause();
         let is_silent = self.swim.silent_until(&self.env).is_some();
         self.replica.read_clock(now);
+        self.env.has_acls = self.env.is_signed(ACL) || self.replica.store().has_values(ACL);
         self.gossip.refill_budget(now.mono);
         let is_push =
             matches!(input, Input::Datagram { .. } | Input::Tick | Input::Persisted { .. });

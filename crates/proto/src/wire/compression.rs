@@ -68,6 +68,18 @@ pub(crate) fn has_acl_entry(frames: &[u8]) -> bool {
     })
 }
 
+/// Whether the compressed length would show how much two unsigned keys or events have in common. A
+/// client that may write one could then test guesses at the other.
+pub(crate) fn has_several_keys(frames: &[u8]) -> bool {
+    let keys_in = |(frame, _)| match frame {
+        kind::ENTRY | kind::ENTRY_DELTA | kind::CONFLICT | kind::EVENT | kind::EVENT_PART => 1,
+        // The steps of a comparison list keys.
+        kind::FETCH..=kind::FILTER => 2,
+        _ => 0,
+    };
+    Frames::new(frames).flatten().map(keys_in).sum::<usize>() > 1
+}
+
 /// Tries a few parts of a long message, so that random data costs hardly any time.
 fn looks_compressible(plain: &[u8]) -> bool {
     if plain.len() < 2 * SAMPLES * SAMPLE_BYTES {

@@ -45,6 +45,8 @@ pub(super) struct Channel {
     id: u64,
     /// Whether the other end knows it.
     is_open: bool,
+    /// Keys and answers are not compressed, because their length would help a client to guess them.
+    pub(super) may_compress: bool,
     incoming: mpsc::UnboundedReceiver<Message>,
 }
 
@@ -78,7 +80,8 @@ struct Message {
     room: Vec<OwnedSemaphorePermit>,
 }
 
-type Outgoing = (Vec<u8>, Option<OwnedSemaphorePermit>);
+/// A frame, whether it may be compressed, and its place in the window.
+type Outgoing = (Vec<u8>, bool, Option<OwnedSemaphorePermit>);
 
 impl Link {
     pub(super) fn new(rooms: Vec<Arc<Semaphore>>, counts: Counts) -> (Arc<Link>, Pump) {
@@ -102,7 +105,7 @@ impl Link {
         channels.opened += 1;
         let id = channels.opened;
         let incoming = channels.add(id).ok_or(Closed)?;
-        Ok(Channel { link: Arc::clone(self), id, is_open: false, incoming })
+        Ok(Channel { link: Arc::clone(self), id, is_open: false, may_compress: false, incoming })
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -160,7 +163,7 @@ impl Link {
                     if !is_accepted || !self.take(channel, bytes, is_last) {
                         // This waits its turn, so a peer that reads nothing cannot grow the queue.
                         self.forget(channel);
-                        self.queue(Frame::Close { channel }).await.map_err(|_| ended())?;
+                        self.queue(Frame::Close { channel }, false).await.map_err(|_| ended())?;
                     }
                 }
                 Some(Frame::Decompresses) => self.peer_decompresses.store(true, Ordering::Relaxed),
@@ -179,7 +182,13 @@ impl Link {
     fn offer(self: &Arc<Link>, id: u64, accept: &mut Accept<'_>) -> bool {
         let incoming = locked(&self.channels).as_mut().and_then(|channels| channels.add(id));
         let Some(incoming) = incoming else { return false };
-        let accepted = accept(Channel { link: Arc::clone(self), id, is_open: true, incoming });
+        let accepted = accept(Channel {
+            link: Arc::clone(self),
+            id,
+            is_open: true,
+            may_compress: false,
+            incoming,
+        });
         accepted.map_err(|mut refused| refused.is_open = false).is_ok()
     }
 
@@ -203,9 +212,9 @@ impl Link {
         locked(&self.channels).as_mut().is_some_and(|it| it.open.remove(&id).is_some())
     }
 
-    async fn queue(&self, frame: Frame<'_>) -> Result<(), Closed> {
+    async fn queue(&self, frame: Frame<'_>, may_compress: bool) -> Result<(), Closed> {
         let turn = Arc::clone(&self.window).acquire_owned().await.map_err(|_| Closed)?;
-        self.outgoing.send((frame.encode(), Some(turn))).map_err(|_| Closed)
+        self.outgoing.send((frame.encode(), may_compress, Some(turn))).map_err(|_| Closed)
     }
 }
 
@@ -242,15 +251,16 @@ impl Pump {
             tokio::select! {
                 biased;
                 () = sleep_until(beat_at) => {
-                    batch.push((Frame::Beat(counts()).encode(), None));
+                    batch.push((Frame::Beat(counts()).encode(), false, None));
                     beat_at = Instant::now() + beat_period;
                 }
                 _ = self.outgoing.recv_many(&mut batch, WINDOW) => {}
             }
-            let (mut frames, _turns): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-            if compresses && self.link.peer_decompresses.load(Ordering::Relaxed) {
-                frames = frames.into_iter().map(compressed).collect();
-            }
+            let is_on = compresses && self.link.peer_decompresses.load(Ordering::Relaxed);
+            let pack = |(frame, may_compress, turn)| {
+                (if is_on && may_compress { compressed(frame) } else { frame }, turn)
+            };
+            let (frames, _turns): (Vec<_>, Vec<_>) = batch.into_iter().map(pack).unzip();
             let limit = WRITE_STALL_MAX + longest_time(frames.iter().map(Vec::len).sum());
             timeout(limit, sender.send(&frames)).await??;
         }
@@ -272,7 +282,9 @@ impl Channel {
                 return Err(Closed);
             }
             let (channel, opens, is_last) = (self.id, !self.is_open, pieces.peek().is_none());
-            self.link.queue(Frame::Piece { channel, opens, is_last, bytes }).await?;
+            self.link
+                .queue(Frame::Piece { channel, opens, is_last, bytes }, self.may_compress)
+                .await?;
             self.is_open = true;
         }
         Ok(())
@@ -308,7 +320,8 @@ impl Drop for Channel {
     fn drop(&mut self) {
         if self.link.forget(self.id) && self.is_open {
             // An error means that the whole link has ended.
-            let _ = self.link.outgoing.send((Frame::Close { channel: self.id }.encode(), None));
+            let _ =
+                self.link.outgoing.send((Frame::Close { channel: self.id }.encode(), false, None));
         }
     }
 }
@@ -396,7 +409,7 @@ mod tests {
             tokio::spawn(async move { channel.send(&vec![0; bytes]).await });
         }
         for _ in 0..2 * WINDOW {
-            let (frame, _) = pump.outgoing.recv().await.unwrap();
+            let (frame, _, _) = pump.outgoing.recv().await.unwrap();
             if let Ok(Some(Frame::Piece { channel: 2, .. })) = Frame::decode(&frame) {
                 return;
             }

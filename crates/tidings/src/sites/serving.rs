@@ -160,10 +160,13 @@ impl Peer {
                 Err(SiteError::new("", Fault::Refused, reason))
             }
             (_, Err(_)) => Err(SiteError::unreachable("", "a gateway has no room for the request")),
-            (Ok(Request::Follow { site, topic }), _) => match self.copy(&site, topic) {
-                Ok(copy) => return pass_on(&copy, &mut channel).await,
-                Err(error) => Err(error),
-            },
+            (Ok(Request::Follow { site, topic }), _) => {
+                channel.may_compress = matches!(topic, Topic::Service(_) | Topic::Node(_));
+                match self.copy(&site, topic) {
+                    Ok(copy) => return pass_on(&copy, &mut channel).await,
+                    Err(error) => Err(error),
+                }
+            }
             (Ok(request), _) => tokio::select! {
                 biased;
                 result = self.answer(request) => result,

@@ -109,6 +109,8 @@ pub(crate) struct Env {
     /// The bytes of the responses that have ended, as the progress of a join.
     pub response_bytes: u64,
     pub next_request: u64,
+    /// Whether some clients may not read all keys.
+    pub has_acls: bool,
     /// When the input that is being handled arrived.
     pub now: Now,
     /// What handling it produces. This is the caller's outbox, lent for the duration of one call.
@@ -146,6 +148,7 @@ impl Env {
             slow_responses: SlowResponses::default(),
             response_bytes: 0,
             next_request: 0,
+            has_acls: false,
             now,
             out: Outbox::default(),
             timer_rng: Rng::fork(seed, "pace"),

@@ -284,5 +284,6 @@ impl GossipCx<'_> {
 }
 
 fn packing_of(env: &Env) -> Packing {
-    if env.config.compression { Packing::Compressed } else { Packing::Shared }
+    // A batch compresses only keys and events, whose length would help a client to guess them.
+    if env.config.compression && !env.has_acls { Packing::Compressed } else { Packing::Shared }
 }

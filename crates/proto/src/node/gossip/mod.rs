@@ -46,7 +46,7 @@ use crate::node::gossip::rates::{Limit, RateLimits};
 use crate::node::gossip::relay::Relay;
 use crate::peers::Choice;
 use crate::state::entry::Entry;
-use crate::wire::compression::compress_frames;
+use crate::wire::compression::{compress_frames, has_several_keys};
 use crate::wire::packet;
 
 /// A flag in the queue key of a member update: only the incarnation changed, so a short refutation
@@ -256,8 +256,10 @@ impl<'a> GossipCx<'a> {
 
     /// Compresses the message of a stream that starts at `start`, if the peer is a member.
     pub(crate) fn compress_for(&mut self, peer: NodeId, start: usize) {
-        if self.env.config.compression && self.table.find(peer).is_some() {
-            compress_frames(&mut self.env.out.bytes, start + packet::HEADER_BYTES);
+        let start = start + packet::HEADER_BYTES;
+        let may_leak = || self.env.has_acls && has_several_keys(&self.env.out.bytes[start..]);
+        if self.env.config.compression && self.table.find(peer).is_some() && !may_leak() {
+            compress_frames(&mut self.env.out.bytes, start);
         }
     }
 
