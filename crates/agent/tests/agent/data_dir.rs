@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Agent, eventually, free_address, one_line_failure, tidings_at_home};
+use crate::support::{Agent, eventually, free_address, one_line_failure, skip, tidings_at_home};
 
 const PORTS: [&str; 6] = ["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--dns", "off"];
 const TAGS: &str = "/v1/tidings/tags";
@@ -157,6 +157,20 @@ fn no_name_leaves_the_folder_or_shares_one() {
     assert_eq!(names_in(&home.path(".local/state")), ["tidings"]);
     assert_eq!(names_in(&home.path(".local/state/tidings")), ["%2E.", "a", "a%2Fb"]);
     assert_eq!(names_in(&home.path(".local/state/tidings/a")).len(), 3);
+}
+
+#[test]
+fn a_user_without_a_home_can_name_the_folder_of_its_state() {
+    if !Command::new("unshare").args(["--user", "true"]).status().unwrap().success() {
+        return skip("no user namespaces");
+    }
+    let state = TempDir::new().unwrap();
+    let mut command = Command::new("unshare");
+    command.args(["--map-user=54321", env!("CARGO_BIN_EXE_tidings")]);
+    command.env_remove("HOME").env("XDG_STATE_HOME", state.path());
+
+    Agent::start_by(command, "a", &[]).wait_until_ready();
+    assert!(state.path().join("tidings/tidings/a").is_dir());
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The setting `data_dir`, and the directory of an agent that names none.
 
+use std::env;
 use std::path::PathBuf;
 
-use etcetera::base_strategy::{BaseStrategy, Xdg};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::kinds::{Kind, exact};
@@ -62,7 +62,8 @@ pub(super) fn use_default(loaded: &mut Loaded) -> Result<(), Failure> {
         return Ok(());
     }
 
-    let Some(state) = Xdg::new().ok().and_then(|dirs| dirs.state_dir()) else {
+    let chosen = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|it| it.is_absolute());
+    let Some(state) = chosen.or_else(|| Some(env::home_dir()?.join(".local/state"))) else {
         return Err(Failure::Failed(format!(
             "data directory: this user has no home directory: {REMEDIES}"
         )));
