@@ -182,8 +182,9 @@ fn topics(delays: &Delays) -> Vec<(String, TopicDelays)> {
     let own = [("members", &*delays.members), ("events", &*delays.events)];
     let own = own.map(|(name, topic)| (name.to_owned(), topic.clone()));
     let keyspaces = delays.keyspaces().map(|(name, topic)| {
-        let name = if name.is_empty() { "others" } else { name };
-        (format!("kv/{name}"), topic.clone())
+        // The keyspaces beyond a limit are counted together, under a name that none can have.
+        let name = if name.is_empty() { "kv".to_owned() } else { format!("kv/{name}") };
+        (name, topic.clone())
     });
     own.into_iter().chain(keyspaces).collect()
 }

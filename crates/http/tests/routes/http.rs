@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Instant, PATIENCE};
+use crate::support::shared::browse::cluster;
+use crate::support::{Agent, Instant, PATIENCE, eventually};
 
 #[test]
 fn the_watch_begins_with_a_snapshot_of_this_node() {
@@ -136,6 +137,23 @@ fn what_only_consul_has_is_refused_with_the_reason() {
         assert_eq!(answer.status, 501, "{method} {path}");
         assert!(answer.text().starts_with(path), "{}", answer.text());
     }
+}
+
+#[test]
+fn no_series_is_repeated_whatever_the_keyspaces_are_called() {
+    let agents = cluster(&["a", "b"], &[]);
+    let numbered = (0..80).map(|number| format!("space{number}"));
+    for keyspace in ["others".to_owned()].into_iter().chain(numbered) {
+        let path = format!("/v1/tidings/kv/{keyspace}/k");
+        assert_eq!(agents[0].put(&path, b"v").status, 200);
+        eventually("it arrives", || (agents[1].get(&path).status == 200).then_some(()));
+    }
+
+    let (page, mut seen) = (agents[1].get("/metrics").text(), BTreeSet::new());
+    for line in page.lines().filter(|line| !line.starts_with('#')) {
+        assert!(seen.insert(line.rsplit_once(' ').unwrap().0), "{line}");
+    }
+    assert!(page.contains(r#"topic="kv/others""#) && page.contains(r#"topic="kv""#));
 }
 
 /// As `promtool check metrics` does.
