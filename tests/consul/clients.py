@@ -208,6 +208,8 @@ def main():
     follow("its agent returns", True)
     owner.stop(signal.SIGKILL)
     follow("its agent is killed", False)
+    # Traefik reads keys with `?consistent`, which the lone survivor of two would refuse.
+    owner.start()
     route = {"routers/r/entrypoints/0": "web", "routers/r/rule": "PathPrefix(`/keys`)",
              "routers/r/service": "s",
              "services/s/loadbalancer/servers/0/url": url}

@@ -85,6 +85,10 @@ class Witness:
             kind = self.kinds[token]
             path = "/v1/acl/token/self" if kind in ACL_KINDS else "/metrics"
             status, _ = host.ask(AGENT, "GET", path, token=token)
+            if status == 503:
+                # A host that has missed a rotation cannot join, and answers only about itself.
+                _, said = host.attempt(f"curl -s '{AGENT}/v1/agent/self?token={token}'")
+                return "ACL not found" not in said
             require(status in [200, 403], f"{host} answers {status} to the {kind} token")
             return status == 200
 
