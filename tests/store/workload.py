@@ -24,7 +24,7 @@ READS = {"string": "GET", "counter": "GET", "set": "SMEMBERS", "hash": "HGETALL"
 STEP, INCREMENTS = 4, 31
 # The upgrade also sends this load to earlier releases.
 OLD_REFUSALS = ("NOQUORUM", "ERR the store has no layout", "ERR this node coordinates too many")
-REFUSALS = ("NOREPLICAS", "OOM", "TRYAGAIN", *OLD_REFUSALS)
+REFUSALS = ("NOREPLICAS", "OOM", "TRYAGAIN", "UNAVAILABLE", *OLD_REFUSALS)
 
 
 class ErrorReply(Exception):

@@ -250,7 +250,6 @@ pub const REMOVED_EVENT_ORIGINS_MAX: usize = 4096;
 pub const VECTOR_ORIGINS_MAX: usize = 65_536;
 /// Events in all windows together, and their bytes. Beyond it, the oldest are dropped.
 pub const EVENTS_KEPT_MAX: usize = 131_072;
-pub const EVENTS_KEPT_BYTES_MAX: usize = 128 << 20;
 /// Bytes of one sender's window, for each of its `events_per_origin`, but for at least 512. Beyond
 /// it, the oldest events are dropped.
 pub const WINDOW_BYTES_PER_EVENT: usize = 2048;

@@ -2,8 +2,8 @@
 //!
 //! A client that times out closes its connection, opens another, and goes on writing. Its old commands
 //! must not overwrite those writes. But `nc` closes its side at once, and still wants its replies.
-//! So a closed connection is *abandoned* only if it has waited half a second for one reply,
-//! or if it refuses replies after half a second in all.
+//! So a closed connection is *abandoned* only if it has waited half a second for the store, if the
+//! agent has just been paused, or if it refuses replies after half a second in all.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -23,7 +23,17 @@ pub(super) struct Abandonment(Arc<Mutex<ClientWait>>);
 #[derive(Clone, Copy)]
 enum ClientWait {
     Since(Instant),
+    /// The agent itself is at work for it, as during a script.
+    Working,
     Abandoned,
+}
+
+pub(super) struct Working(Abandonment);
+
+impl Drop for Working {
+    fn drop(&mut self) {
+        self.0.replace_unless_abandoned(ClientWait::Since(Instant::now()));
+    }
 }
 
 impl Abandonment {
@@ -36,6 +46,12 @@ impl Abandonment {
         if let ClientWait::Since(since) = &mut *self.lock() {
             *since = turns::step_began();
         }
+    }
+
+    /// Until the result is dropped, waiting is no stall.
+    pub(super) fn working(&self) -> Working {
+        self.replace_unless_abandoned(ClientWait::Working);
+        Working(self.clone())
     }
 
     /// Returns once no command has ended for so long that the client may give up.
@@ -57,7 +73,15 @@ impl Abandonment {
     fn due(&self) -> Option<Instant> {
         match *self.lock() {
             ClientWait::Since(since) => Some(since + PATIENCE),
+            ClientWait::Working => Some(turns::step_began() + PATIENCE),
             ClientWait::Abandoned => None,
+        }
+    }
+
+    fn replace_unless_abandoned(&self, next: ClientWait) {
+        let mut wait = self.lock();
+        if !matches!(*wait, ClientWait::Abandoned) {
+            *wait = next;
         }
     }
 

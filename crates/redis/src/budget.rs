@@ -3,18 +3,20 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use tidings_server::memory;
+use tidings_store::limits::STRING_BYTES_MAX;
+
 /// What each connection may hold without being counted.
 pub(super) const FREE_BYTES: usize = 64 * 1024;
-/// Beyond this, large requests are refused, and clients with unread replies have to read first.
-const SHARED_BYTES_MAX: usize = 256 << 20;
-/// Reads under way behind another operation of their connection. Each may bring a value of the
-/// largest size, which can be counted only when it is there.
-const READS_AHEAD_MAX: usize = 256;
 
-#[derive(Clone, Default)]
-pub(super) struct Budget(Arc<AtomicUsize>);
+#[derive(Clone)]
+pub(super) struct Budget {
+    used: Arc<AtomicUsize>,
+    max: usize,
+}
 
-/// The places for reads that do not wait for the operation before them. Each copy holds one.
+/// The places for reads that do not wait for the operation before them. Each copy holds one. Such
+/// a read may bring a value of the largest size, which can be counted only when it is there.
 pub(super) struct ReadsAhead(Arc<()>);
 
 impl ReadsAhead {
@@ -23,13 +25,29 @@ impl ReadsAhead {
     }
 
     pub(super) fn take(&self) -> Option<ReadsAhead> {
-        (Arc::strong_count(&self.0) <= READS_AHEAD_MAX).then(|| ReadsAhead(Arc::clone(&self.0)))
+        let places = memory::READS_AHEAD.bytes() / STRING_BYTES_MAX;
+        (Arc::strong_count(&self.0) <= places).then(|| ReadsAhead(Arc::clone(&self.0)))
     }
 }
 
 impl Budget {
+    pub(super) fn new(share: memory::MemoryShare) -> Budget {
+        Budget { used: Arc::default(), max: share.bytes() }
+    }
+
+    /// Large requests are then refused, and clients with unread replies have to read first.
     pub(super) fn is_spent(&self) -> bool {
-        self.0.load(Ordering::Relaxed) >= SHARED_BYTES_MAX
+        self.used.load(Ordering::Relaxed) >= self.max
+    }
+
+    /// Each client may still get one reply from a budget that is spent. This ends that too.
+    pub(super) fn is_overdrawn(&self) -> bool {
+        self.used.load(Ordering::Relaxed) / 2 >= self.max
+    }
+
+    /// Lowers the limit of one request or reply to the whole budget.
+    pub(super) fn cap(&self, bytes: usize) -> usize {
+        bytes.min(self.max)
     }
 
     pub(super) fn share(&self) -> Share {
@@ -47,8 +65,10 @@ impl Share {
     pub(super) fn hold(&mut self, bytes: usize) {
         let counted = bytes.saturating_sub(FREE_BYTES);
         if counted != self.bytes {
-            self.budget.0.fetch_add(counted, Ordering::Relaxed);
-            self.budget.0.fetch_sub(std::mem::replace(&mut self.bytes, counted), Ordering::Relaxed);
+            self.budget.used.fetch_add(counted, Ordering::Relaxed);
+            self.budget
+                .used
+                .fetch_sub(std::mem::replace(&mut self.bytes, counted), Ordering::Relaxed);
         }
     }
 
@@ -69,10 +89,10 @@ mod tests {
 
     #[test]
     fn a_connection_that_ends_returns_its_share() {
-        let budget = Budget::default();
+        let budget = Budget::new(memory::REDIS_BUFFERS);
         let (mut small, mut large) = (budget.share(), budget.share());
         small.hold(FREE_BYTES);
-        large.hold(FREE_BYTES + SHARED_BYTES_MAX - 1);
+        large.hold(FREE_BYTES + budget.max - 1);
         assert!(!budget.is_spent() && !small.is_counted());
         small.hold(FREE_BYTES + 1);
         assert!(budget.is_spent());

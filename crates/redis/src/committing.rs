@@ -16,6 +16,7 @@ use tidings_store::io::{Command, Entry, Level, Reply};
 use tidings_store::key::Key;
 use tidings_store::transaction::{Action, Reservation, Revision, Transacted, Transaction, Verdict};
 
+use super::abandonment::Abandonment;
 use super::drafts::{Drafts, Name, Reach, Setting};
 use super::errors::{self, Cause, Code, Failure, Outcome, over_limit, plain};
 use super::excerpts::Want;
@@ -40,6 +41,8 @@ pub(super) struct Queued {
     pub(super) caller: Caller,
     pub(super) reach: Reach,
     pub(super) since: Instant,
+    /// That of its connection.
+    pub(super) abandonment: Abandonment,
 }
 
 /// Only jobs that agree in this share a commit.
@@ -269,6 +272,7 @@ impl Attempts<'_> {
             (outcome, drafts, waited)
         };
 
+        let _working = Vec::from_iter(self.batch.iter().map(|it| it.abandonment.working()));
         let (outcome, drafts, waited) = self.server.workers.run(work).await?;
         self.began += waited;
         Ok((outcome, drafts))

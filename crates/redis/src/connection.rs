@@ -9,16 +9,18 @@ use std::sync::{Arc, Once};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tidings_server::connections::Activity;
 use tidings_server::tls::Stream;
 use tidings_store::limits::STRING_BYTES_MAX;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
+use tokio::task::coop::unconstrained;
 use tokio::time::{sleep, timeout};
 
 use super::abandonment::Abandonment;
 use super::budget::{FREE_BYTES, Share};
 use super::errors::{Code, NO_TOKEN, over_limit};
-use super::pipeline::Pipeline;
+use super::pipeline::{Flight, Pipeline};
 use super::requests::{Limits, Request, Requests};
 use super::session::{Server, Session};
 use super::turns;
@@ -98,22 +100,29 @@ impl Connection {
             let has_access = self.pipeline.session.identity.is_logged_in();
             // At the limit of connections, those without a token are closed first.
             self.activity.answering.store(has_access, Ordering::Relaxed);
-            let is_tight = self.pipeline.session.server.budget.is_spent();
+            let budget = &self.pipeline.session.server.budget;
+            let is_tight = budget.is_spent();
             let limits = match (has_access, is_tight) {
                 (false, _) => LIMITS_WITHOUT_TOKEN,
                 (true, true) => TIGHT_LIMITS,
-                (true, false) => LIMITS,
+                (true, false) => {
+                    Limits { request_bytes: budget.cap(LIMITS.request_bytes), ..LIMITS }
+                }
             };
             let request = self.requests.next(limits);
+            self.pipeline.flight.has_more = self.requests.buffered_bytes() > 0;
             if !matches!(request, None | Some(Request::Command(_))) {
                 self.finish().await;
             }
             match request {
                 None => needs_input = true,
                 Some(Request::Command(words)) => {
-                    let (pipeline, lookout) = self.divide();
+                    let (pipeline, mut lookout) = self.divide();
+                    if has_access && lookout.server.pauses.has_just_ended(turns::step_began()) {
+                        // It never waits, so the budget of a task must not make it give up early.
+                        unconstrained(lookout.look_for_end()).now_or_never();
+                    }
                     lookout.beside(pipeline.run(&words)).await;
-                    self.pipeline.session.has_ended |= self.is_abandoned();
                 }
                 Some(Request::TooLarge(_)) if !has_access => self.pipeline.refuse(&NO_TOKEN).await,
                 Some(Request::TooLarge(text)) if is_tight => {
@@ -137,22 +146,20 @@ impl Connection {
         // What `finish` reads ahead would otherwise wait until the client sends something more.
         let buffered = self.requests.buffered_bytes();
         self.finish().await;
+        if self.requests.buffered_bytes() == 0 {
+            self.pipeline.flight = Flight::default();
+        }
         Ok(needs_input && self.requests.buffered_bytes() == buffered)
     }
 
     async fn finish(&mut self) {
         let (pipeline, lookout) = self.divide();
         lookout.beside(pipeline.finish()).await;
-        self.pipeline.session.has_ended |= self.is_abandoned();
     }
 
     fn divide(&mut self) -> (&mut Pipeline, Lookout<'_>) {
         let Connection { stream, requests, pipeline, shared: (server, abandonment), .. } = self;
         (pipeline, Lookout { stream, requests, server, abandonment })
-    }
-
-    fn is_abandoned(&self) -> bool {
-        self.pipeline.session.abandonment.check().is_err()
     }
 
     /// Adds the next messages of a subscriber to its replies.
@@ -247,11 +254,16 @@ impl Lookout<'_> {
         }
     }
 
-    async fn watch(self) -> Infallible {
-        let Lookout { stream, requests, server, abandonment } = self;
-        abandonment.note_progress();
-        abandonment.stalled().await;
+    async fn watch(mut self) -> Infallible {
+        self.abandonment.note_progress();
+        self.abandonment.stalled().await;
+        let _share = self.look_for_end().await;
+        pending().await
+    }
 
+    /// Reads ahead, and abandons the connection if the client has closed it.
+    async fn look_for_end(&mut self) -> Share {
+        let Lookout { stream, requests, server, abandonment } = self;
         let mut share = server.budget.share();
         while requests.held_bytes() < READ_AHEAD_BYTES_MAX && !server.budget.is_spent() {
             let Ok(bytes @ 1..) = stream.read_buf(requests.space()).await else {
@@ -261,7 +273,7 @@ impl Lookout<'_> {
             server.counts.received_bytes.add(bytes);
             share.hold(requests.held_bytes());
         }
-        pending().await
+        share
     }
 }
 

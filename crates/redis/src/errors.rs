@@ -31,6 +31,8 @@ pub(super) enum Code {
     NoScript,
     Oom,
     TryAgain,
+    /// Stands for `NoReplicas` and `TryAgain` in a pipeline.
+    Unavailable,
     Uncertain,
     WrongPass,
     WrongType,
@@ -65,7 +67,7 @@ pub(super) const MISFIT: Failure =
     Code::Uncertain.says("the answer of the owners does not fit the request");
 pub(super) const STOPPED: Failure = Code::Uncertain.says("the agent is stopping");
 pub(super) const ABANDONED: Failure =
-    plain("not run, because the client has closed the connection while the store was slow");
+    plain("not run, because the client has closed the connection while it had to wait");
 pub(super) const NO_TOKEN: Failure = Code::NoAuth.says("Authentication required.");
 pub(super) const NO_CHANNEL: Failure = Code::NoPerm.says("No permissions to access a channel");
 pub(super) const CROWDED: Failure = Code::Oom
@@ -95,6 +97,7 @@ impl Code {
             Code::NoScript => "NOSCRIPT",
             Code::Oom => "OOM",
             Code::TryAgain => "TRYAGAIN",
+            Code::Unavailable => "UNAVAILABLE",
             Code::Uncertain => "UNCERTAIN",
             Code::WrongPass => "WRONGPASS",
             Code::WrongType => "WRONGTYPE",
@@ -132,6 +135,15 @@ impl Failure {
         Failure { text, ..self }.within(Code::Uncertain, what).after_writes()
     }
 
+    /// go-redis repeats a whole pipeline or transaction after these two codes, with the commands that
+    /// have succeeded.
+    pub(super) fn among_others(self) -> Failure {
+        match self.code {
+            Code::NoReplicas | Code::TryAgain => Failure { code: Code::Unavailable, ..self },
+            _ => self,
+        }
+    }
+
     pub(super) fn after_writes(self) -> Failure {
         Failure { effect: Effect::Possible, ..self }
     }
@@ -165,7 +177,7 @@ impl Display for Failure {
 
 /// An outage needs a code that clients raise, and phpredis returns `false` for `ERR` and `NOQUORUM`.
 /// `CLUSTERDOWN` does not fit either: after it, redis-py repeats a whole pipeline, with the writes
-/// that have succeeded. After `TRYAGAIN`, clients repeat only what was refused.
+/// that have succeeded. See also [`Failure::among_others`].
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
         match error {

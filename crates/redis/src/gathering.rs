@@ -7,6 +7,7 @@ use tidings_store::transaction::{Action, Yield};
 
 use super::budget::Budget;
 use super::errors::{Failure, Outcome, shown};
+use super::locking::WriteTurn;
 use super::replies::Replies;
 use super::session::Session;
 use super::several::{Answer, Steps, plan, string_of};
@@ -35,8 +36,13 @@ pub(super) async fn run(
     if session.is_strict() {
         let (sorted, places) = turns::work_on(steps.len(), move || by_slot(&steps)).await;
 
+        let written = sorted.iter().filter(|(_, action)| action.writes());
+        let mut turn = WriteTurn::of(session, written.map(|(key, _)| key));
+        turn.begin().await?;
+
         let requests = sorted.chunk_by(|(key, _), (next, _)| slot_of(key) == slot_of(next));
         answer = gather(session, requests.collect(), answer).await?;
+        turn.end().await?;
         answer.move_values_to(&places);
     } else {
         answer = gather(session, steps.chunks(1).collect(), answer).await?;

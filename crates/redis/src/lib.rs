@@ -8,8 +8,9 @@
 //! | `service` | Starts what connections share, and serves any stream, also one in memory. |
 //! | `connection` | Reads `requests` and writes `replies` to its `output`, within its `turns` and the `budget` of memory. |
 //! | `pipeline` | Finds each command in `table`, and keeps its operations in a `window`. |
-//! | `abandonment`, `flushing` | Keep the commands of a client that has given up, and a flush, from undoing later writes. |
+//! | `abandonment`, `pauses`, `flushing` | Keep the commands of a client that has given up, and a flush, from undoing later writes. |
 //! | `gathering`, `group` | Run the steps of a command with several keys, and send those of one slot together. |
+//! | `locking` | Lets writes over several slots take turns. |
 //! | `keys`, `reading`, `several`, `sets`, `moves`, `scan`, `flush` | The commands for keys. |
 //! | `scripts`, `texts`, `workers` | Run scripts, keep their texts, and give them threads. |
 //! | `sorted`, `ranking`, `combining` | The commands for sorted sets, and their replies. |
@@ -50,9 +51,11 @@ mod inline;
 mod jobs;
 mod key_count;
 mod keys;
+mod locking;
 mod logins;
 mod moves;
 mod output;
+mod pauses;
 mod permission;
 mod pipeline;
 mod ports;

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tidings_server::tls::Stream;
-use tokio::io::{AsyncWrite, WriteHalf};
-use tokio::time::{Instant, sleep_until};
+use tokio::io::{AsyncWrite, AsyncWriteExt, WriteHalf};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::abandonment::{Abandonment, PATIENCE};
 use super::replies::Replies;
@@ -20,6 +21,9 @@ use super::turns;
 
 /// A reply waits so long for the next ones, so that a short pipeline costs one write.
 const GATHERING: Duration = Duration::from_millis(10);
+
+/// A round trip to most clients takes less.
+const REJECTION_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) struct Output {
     pub(super) stream: WriteHalf<Stream>,
@@ -91,6 +95,20 @@ impl Output {
             Poll::Ready(())
         })
         .await;
+    }
+
+    /// After a long command, the client may have timed out, or may only have closed its sending side.
+    /// In the first case its host rejects the start of the reply, so that the rest cannot be written.
+    pub(super) async fn test_reader(&mut self, replies: &mut Replies) {
+        let Some(first) = replies.unsent().get(..1) else { return };
+        if let Some(Ok(bytes)) = self.stream.write(first).now_or_never() {
+            replies.note_sent(bytes);
+            self.server.counts.sent_bytes.add(bytes);
+        }
+
+        let _working = self.abandonment.working();
+        sleep(REJECTION_WAIT).await;
+        self.flush(replies).await;
     }
 
     /// After an error, the replies stay, so the next write of the connection ends it. Until then

@@ -143,7 +143,8 @@ async fn serve(server: Arc<Server>, queues: Queues, id: QueueId) {
 }
 
 fn queued(session: &Session, reach: Reach, job: Job) -> Arc<Queued> {
-    Arc::new(Queued { job, caller: Caller::of(session), reach, since: Instant::now() })
+    let (caller, abandonment) = (Caller::of(session), session.abandonment.clone());
+    Arc::new(Queued { job, caller, reach, since: Instant::now(), abandonment })
 }
 
 async fn commit_alone(server: &Arc<Server>, queued: Arc<Queued>) -> Ended {

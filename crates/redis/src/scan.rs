@@ -57,7 +57,7 @@ pub(super) async fn keys(session: &Session, given: &[u8], replies: &mut Replies)
         let (keys, next) = matching(session, from, &options).await?;
         keys.iter().for_each(|key| encoded.bulk(key));
         (from, count) = (next, count + keys.len());
-        let most = if budget.is_spent() { FREE_BYTES } else { KEYS_BYTES_MAX };
+        let most = if budget.is_spent() { FREE_BYTES } else { budget.cap(KEYS_BYTES_MAX) };
         if encoded.unsent().len() > most {
             return Err(over_limit(format!("the keys have more than {most} bytes: use SCAN")));
         }

@@ -10,6 +10,8 @@ use tidings::watch::Alarm;
 use tidings_server::audit::Audit;
 use tidings_server::config::redis::RedisMode;
 use tidings_server::connections::Activity;
+use tidings_server::key_locks::KeyLocks;
+use tidings_server::memory;
 use tidings_server::refused;
 use tidings_server::tls::Stream;
 use tidings_server::traffic::PortTraffic;
@@ -22,6 +24,7 @@ use super::hub::Hub;
 use super::key_count::KeyCount;
 use super::logins::Gate;
 use super::output::Output;
+use super::pauses::Pauses;
 use super::pipeline::Pipeline;
 use super::ports::KnownPorts;
 use super::queues::Queues;
@@ -64,12 +67,14 @@ impl Service {
             workers: Workers::default(),
             ring: node.ring(),
             store: node.store(),
+            key_locks: KeyLocks::new(node.clone()),
+            pauses: Pauses::new(),
             node,
             mode,
             gate,
             audit,
             connections_max: CONNECTIONS_MAX.min(files_max),
-            budget: Budget::default(),
+            budget: Budget::new(memory::REDIS_BUFFERS),
             reads_ahead: ReadsAhead::new(),
             counts: Counts::default(),
             key_count: KeyCount::default(),
@@ -82,6 +87,8 @@ impl Service {
         });
 
         server.store.runtime().spawn(raise_alarms(Arc::clone(&server)));
+        let watched = Arc::clone(&server);
+        server.store.runtime().spawn(async move { watched.pauses.watch().await });
         let traffic = Arc::new(CommandTraffic::new(&traffic));
         Ok(Service { server, queues: Queues::default(), traffic })
     }

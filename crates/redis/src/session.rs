@@ -9,6 +9,7 @@ use tidings::store::{Pending, Ring, Store};
 use tidings::watch::Alarm;
 use tidings_server::audit::Audit;
 use tidings_server::config::redis::RedisMode;
+use tidings_server::key_locks::KeyLocks;
 use tidings_server::refused;
 use tidings_server::tls::Secured;
 use tidings_store::Bytes;
@@ -30,6 +31,7 @@ use super::hub::{Hub, Subscriber};
 use super::identity::Identity;
 use super::key_count::KeyCount;
 use super::logins::Gate;
+use super::pauses::Pauses;
 use super::ports::KnownPorts;
 use super::refusals::{self, Refusal};
 use super::replies::Replies;
@@ -61,6 +63,8 @@ pub(super) struct Server {
     /// The turns of the commands that walk through all keys.
     pub(super) walks: Semaphore,
     pub(super) flushes: Flushes,
+    pub(super) key_locks: Arc<KeyLocks>,
+    pub(super) pauses: Pauses,
     /// Wakes the task that raises the alarm.
     pub(super) refusal: Notify,
     pub(super) full_sorted_sets: Mutex<RecentKeys>,
@@ -140,6 +144,8 @@ impl Session {
     }
 
     pub(super) fn send(&self, command: Command) -> Pending {
+        // A long command, such as a flush, has not stalled while it goes on to further requests.
+        self.abandonment.note_progress();
         self.server.store.send_as(|| self.login.clone(), command)
     }
 

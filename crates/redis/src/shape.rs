@@ -5,7 +5,7 @@ use tidings_store::limits::VALUE_BYTES_MAX;
 use tidings_store::record::{EditError, PIECES, Selection, Value};
 use tidings_store::transaction::Yield;
 
-use super::budget::Budget;
+use super::budget::{Budget, FREE_BYTES};
 use super::errors::{Cause, Code, Failure, Outcome, WRONG_TYPE, over_limit, plain};
 use super::ranking::Ranking;
 use super::reading::{self, Collection, Part, Sample};
@@ -13,6 +13,10 @@ use super::replies::Replies;
 
 /// A command fails if the values of its reply are longer together.
 const VALUES_BYTES_MAX: usize = 16 << 20;
+
+/// The command may have written, as `GETDEL` does, so its code must not promise otherwise.
+const CROWDED_OUT: Failure =
+    Code::Uncertain.says("no reply, because other clients hold all memory for replies");
 
 pub(super) enum Shape {
     Ok,
@@ -88,6 +92,14 @@ impl Shape {
 
     /// After an error, it has written nothing.
     pub(super) fn write(&self, done: &Yield, budget: &Budget, replies: &mut Replies) -> Outcome {
+        let is_large = || done.entry.as_ref().is_some_and(|it| it.value.bytes() > FREE_BYTES);
+        if budget.is_overdrawn() && is_large() {
+            return Err(CROWDED_OUT);
+        }
+        self.render(done, budget, replies)
+    }
+
+    fn render(&self, done: &Yield, budget: &Budget, replies: &mut Replies) -> Outcome {
         let value = done.entry.as_ref().map(|entry| &entry.value);
         let excerpt = done.entry.as_ref().and_then(|entry| entry.excerpt.as_deref());
         let count = |shown: usize| excerpt.map_or(shown, |it| it.count) as i64;
@@ -168,9 +180,10 @@ pub(super) fn type_of(value: &Value) -> &'static str {
 }
 
 pub(super) fn check_values(bytes: usize, budget: &Budget) -> Outcome {
-    if bytes > VALUES_BYTES_MAX {
+    let most = budget.cap(VALUES_BYTES_MAX);
+    if bytes > most {
         return Err(over_limit(format!(
-            "the values have more than {VALUES_BYTES_MAX} bytes: ask for fewer at once"
+            "the values have more than {most} bytes: ask for fewer at once"
         )));
     }
     if bytes > VALUE_BYTES_MAX && budget.is_spent() {

@@ -12,6 +12,7 @@ use super::arguments::only_slot;
 use super::errors::{self, Code, Failure, Outcome, over_limit};
 use super::identity::{AuditedWrite, Identity};
 use super::jobs::{Ended, Job, Part, Ran};
+use super::locking::WriteTurn;
 use super::queues::Queues;
 use super::refusals::Refusal;
 use super::replies::Replies;
@@ -149,6 +150,13 @@ impl Slots {
             )));
         }
 
+        let written = self.parts().filter_map(|part| match part {
+            Part::Step(key, action) if action.writes() => Some(&key.bytes),
+            _ => None,
+        });
+        let mut turn = WriteTurn::of(session, Vec::from_iter(written).into_iter());
+        turn.begin().await?;
+
         let reads = self.parts().any(|part| matches!(part, Part::Step(_, it) if !it.writes()));
         let (count, full_width) = (self.jobs.len(), if reads { READS_AT_ONCE } else { WIDTH });
         let budget = session.server.budget.clone();
@@ -174,7 +182,7 @@ impl Slots {
         }
 
         match progress.failure {
-            None => Ok(!progress.has_guard_failed),
+            None => turn.end().await.map(|()| !progress.has_guard_failed),
             Some(why) if count == 1 || !progress.may_have_written => Err(why),
             Some(why) => {
                 let known = progress.succeeded;

@@ -5,11 +5,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tidings::relay::{Answer, Request};
+use tidings_server::memory;
 use tidings_store::Bytes;
 
 /// Beyond either, the text that was unused for longest is forgotten.
 const TEXTS_MAX: usize = 1000;
-const BYTES_MAX: usize = 16 << 20;
 
 #[derive(Default)]
 pub(super) struct Texts(Mutex<Kept>);
@@ -53,7 +53,7 @@ impl Texts {
             (text.clone(), 0)
         });
         *last_use = *uses;
-        while (texts.len() > TEXTS_MAX || *bytes > BYTES_MAX)
+        while (texts.len() > TEXTS_MAX || *bytes > memory::SCRIPT_TEXTS.bytes())
             && let Some((hash, (text, _))) = texts.iter().min_by_key(|(_, (_, last))| *last)
         {
             *bytes -= text.len();

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use tidings::store::Pending;
@@ -196,6 +196,23 @@ impl<T> Window<T> {
             (_, Ok(_)) => counts.misses.add(1),
         }
         Some((note, result.map(|(done, _)| done)))
+    }
+
+    /// Lets the operations go on while the connection waits for something else.
+    pub(super) async fn beside<R>(
+        &mut self,
+        session: &Session,
+        work: impl Future<Output = R>,
+    ) -> R {
+        let mut work = pin!(work);
+        let both = |cx: &mut Context<'_>| {
+            let progress = work.as_mut().poll(cx);
+            if progress.is_pending() && self.unsent > 0 {
+                self.advance(cx, session);
+            }
+            progress
+        };
+        poll_fn(both).await
     }
 
     pub(super) fn has_room(&mut self, session: &Session, operations: usize) -> bool {

@@ -185,9 +185,7 @@ async fn run(settings: &Settings) -> Printed {
     let seeds = seeds.map_err(|reason| reason + &said)?;
     let is_confined = settings.keyring.is_none() && !settings.plaintext;
     match seeds.iter().find(|seed| is_confined && !join::is_local(seed)) {
-        Some(seed) => {
-            Err(format!("{seed} is on another host, which needs `keyring` or `plaintext`"))
-        }
+        Some(seed) => Err(format!("{seed} is on another host, which needs `keyring`")),
         None => Ok(seeds),
     }
 }

@@ -45,6 +45,7 @@ pub mod handlers;
 pub mod joining;
 pub mod journal;
 pub mod kept_name;
+pub mod key_locks;
 pub mod last_run;
 pub mod launcher;
 pub mod log;

@@ -4,11 +4,11 @@ mod voter;
 
 use std::fs;
 use std::path::Path;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use tidings::{Node, Stopped};
+pub use tidings_proto::base::shares::*;
 use tidings_proto::state::memory::ProcessMemory;
 
 pub use self::voter::VoterMemory;
@@ -35,14 +35,8 @@ pub async fn keep_measuring(node: Node, mut voter: Option<VoterMemory>) -> Resul
 
 /// What the process may use. It is `usize::MAX` where that is unknown.
 pub fn limit() -> usize {
-    let lowest = ceilings().into_iter().map(|(limit, _)| limit).min();
+    let lowest = ceilings().iter().map(usable).min();
     lowest.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
-}
-
-/// The size of a cache or a buffer: `max`, but at most one of so many `parts` of the first [`limit`].
-pub fn share(parts: usize, max: usize) -> usize {
-    static LIMIT: LazyLock<usize> = LazyLock::new(limit);
-    max.min(*LIMIT / parts)
 }
 
 /// Lets a command refuse work that does not fit, because a failed allocation would abort it.
@@ -82,6 +76,11 @@ pub fn in_units(bytes: usize) -> String {
 /// A limit in bytes, and the line of the process's status that counts towards it.
 type Ceiling = (u64, &'static str);
 
+/// The whole stack of each thread counts towards `ulimit`, although hardly any of it is used.
+fn usable(&(limit, field): &Ceiling) -> u64 {
+    if field == RESIDENT { limit } else { limit - STACKS_BYTES.min(limit / 4) }
+}
+
 fn ceilings() -> Vec<Ceiling> {
     let read = |path| fs::read_to_string(path).ok();
     let host = read("/proc/meminfo").and_then(|text| number_after("MemTotal:", &text));
@@ -90,8 +89,8 @@ fn ceilings() -> Vec<Ceiling> {
 
     // The pages of files do not count, because the kernel can drop them.
     let limits = [
-        (host.map(|kib| kib * 1024), "RssAnon:"),
-        (group, "RssAnon:"),
+        (host.map(|kib| kib * 1024), RESIDENT),
+        (group, RESIDENT),
         (getrlimit(Resource::Data).current, "VmData:"),
         (getrlimit(Resource::As).current, "VmSize:"),
     ];
@@ -104,7 +103,9 @@ fn of_groups(memberships: &str, root: &Path) -> Option<u64> {
     for line in memberships.lines() {
         let (mount, names, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
             [_, "", group] => ("", &["memory.max", "memory.high"][..], group),
-            [_, "memory", group] => ("memory", &["memory.limit_in_bytes"][..], group),
+            [_, "memory", group] => {
+                ("memory", &["memory.limit_in_bytes", "memory.stat"][..], group)
+            }
             _ => continue,
         };
 
@@ -113,7 +114,12 @@ fn of_groups(memberships: &str, root: &Path) -> Option<u64> {
             files.extend(names.iter().map(|name| root.join(mount).join(group).join(name)));
         }
     }
-    files.iter().filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()
+    let limits = files.iter().filter_map(|file| {
+        let text = fs::read_to_string(file).ok()?;
+        // Under cgroup v1, only this line shows the limit of a parent outside the container.
+        text.trim().parse().ok().or_else(|| number_after("hierarchical_memory_limit", &text))
+    });
+    limits.min()
 }
 
 /// The lowest limit, of which only as much counts as free as every other one leaves too.
@@ -124,11 +130,14 @@ fn measure(ceilings: &[Ceiling], status: &str) -> Option<ProcessMemory> {
         Some(limit.saturating_sub(kib * 1024))
     };
 
-    let limit = ceilings.iter().map(|(limit, _)| *limit).min()?;
+    let limit = ceilings.iter().map(usable).min()?;
     let used = limit.saturating_sub(ceilings.iter().filter_map(left).min()?);
     Some(ProcessMemory { limit: limit.try_into().ok()?, used: used.try_into().ok()?, reserved: 0 })
 }
 
+const RESIDENT: &str = "RssAnon:";
+/// Those of twelve threads.
+const STACKS_BYTES: u64 = 24 << 20;
 const INTERVAL: Duration = Duration::from_secs(3);
 const MEASUREMENTS_PER_REVIEW: u32 = 10;
 
@@ -144,6 +153,7 @@ mod tests {
             ("slice/unit/memory.max", "max\n"),
             ("slice/other/memory.high", "300\n"),
             ("memory/memory.limit_in_bytes", "500\n"),
+            ("memory/task/memory.stat", "rss 1\nhierarchical_memory_limit 400\n"),
         ] {
             let file = root.path().join(file);
             fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -154,6 +164,7 @@ mod tests {
             ("0::/slice/unit\n", Some(700)),
             ("0::/slice/other\n", Some(300)),
             ("5:cpu:/slice/other\n4:memory:/docker/hidden\n0::/\n", Some(500)),
+            ("4:memory:/task\n", Some(400)),
             ("0::/\nnonsense", None),
         ] {
             assert_eq!(of_groups(memberships, root.path()), limit, "{memberships}");

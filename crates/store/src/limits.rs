@@ -53,15 +53,12 @@ pub(crate) const BUNDLED_READS_MAX: usize = 2048;
 pub(crate) const BUNDLE_KEYS_MAX: usize = 256;
 /// A longer record gets an ordinary read.
 pub(crate) const BUNDLED_RECORD_BYTES_MAX: usize = 8 << 10;
-/// Bytes of writes that wait for the disk. An owner refuses further writes until they are done.
-pub(crate) const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 /// Answers that wait for the disk. An owner refuses further calls that would have to wait.
 pub(crate) const WAITING_ANSWERS_MAX: usize = 65_536;
 /// Reads that wait for an unfinished batch. An owner refuses further ones that would have to wait.
 pub(crate) const HELD_READS_MAX: usize = 8192;
 /// Calls that wait for cold keys or pages, and their bytes. An owner refuses further such calls.
 pub(crate) const PARKED_CALLS_MAX: usize = 16_384;
-pub(crate) const PARKED_BYTES_MAX: usize = 64 << 20;
 /// The fetches that the driver has at once. Further ones take turns.
 pub(crate) const KEY_FETCHES_MAX: usize = 128;
 pub(crate) const PAGE_FETCHES_MAX: usize = 8;

@@ -76,6 +76,7 @@ pub struct Builder {
     merges: BTreeMap<String, (Hook, Vec<Vec<u8>>)>,
     keyring: Option<KeySource>,
     plaintext: bool,
+    needs_keys_for_members: bool,
     allowed: Vec<String>,
     /// `None` if signatures are off.
     signing: Option<Signing>,
@@ -121,6 +122,7 @@ impl Builder {
             merges: BTreeMap::new(),
             keyring: None,
             plaintext: false,
+            needs_keys_for_members: false,
             allowed: Vec::new(),
             signing: None,
             refuses_signed_dir: false,
@@ -213,6 +215,14 @@ impl Builder {
     /// Adds a tag, which describes this node to the others.
     pub fn tag(mut self, key: impl Into<String>, value: impl ToString) -> Builder {
         self.tags.push((key.into(), value.to_string()));
+        self
+    }
+
+    /// Without keys and without [`Builder::plaintext`], the node then stays alone. Otherwise any user
+    /// of its host could join it, and read what its ACLs deny.
+    #[doc(hidden)]
+    pub fn needs_keys_for_members(mut self) -> Builder {
+        self.needs_keys_for_members = true;
         self
     }
 

@@ -45,7 +45,7 @@ pub enum StartError {
     /// Other hosts can reach the address, and there is no keyring.
     #[error(
         "bind address \"{addr}\": others can reach it and there is no keyring: expected a keyring \
-         (`tidings keyring add FILE` makes one) or plaintext by choice"
+         (`tidings keyring add FILE` makes one)"
     )]
     Exposed {
         /// The bind address.
@@ -53,8 +53,8 @@ pub enum StartError {
     },
     /// The node of this data directory encrypts, and was started without a keyring.
     #[error(
-        "data directory {}: it was last used with encryption: expected its `keyring`, or \
-         `plaintext` to give up encryption", path.display()
+        "data directory {}: it was last used with encryption: expected its `keyring`",
+        path.display()
     )]
     Encrypted {
         /// The data directory.

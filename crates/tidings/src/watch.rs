@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use tidings_proto::base::policy::SERVICES;
+use tidings_proto::base::shares;
 pub use tidings_proto::io::{Alarm, Event, UserEvent};
 use tokio::sync::mpsc;
 
@@ -337,7 +338,8 @@ impl Mailbox {
         if inbox.closed {
             return false;
         }
-        let full = inbox.queue.len() >= self.capacity || inbox.bytes >= QUEUE_BYTES_MAX;
+        let full =
+            inbox.queue.len() >= self.capacity || inbox.bytes >= shares::UNREAD_CHANGES.bytes();
         match &mut inbox.phase {
             Phase::Live if full => inbox.phase = Phase::Lagging { missed: 1 },
             Phase::Live => {
@@ -387,8 +389,6 @@ fn weight(change: &Change) -> usize {
 
 /// A larger queue is freed when it is empty.
 const QUEUE_KEPT: usize = 256;
-/// A reader with more unread bytes loses later changes, however few they are.
-const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -454,7 +454,7 @@ mod tests {
         let mut subscribers = Subscribers::new(registry.clone());
         let mut watch = registry.watch(Selection::All, 1000);
         synchronise(&mut subscribers);
-        let value: Arc<[u8]> = vec![0; QUEUE_BYTES_MAX / 4].into();
+        let value: Arc<[u8]> = vec![0; shares::UNREAD_CHANGES.bytes() / 4].into();
         let event = || Event::Key {
             kind: None,
             keyspace: "kv".into(),

@@ -27,7 +27,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/server/src",
-        "connections failure journal kept_name last_run os refused text traffic < log memory \
+        "connections failure journal kept_name key_locks last_run os refused text traffic < log memory \
          < api children config document < outbound < tls < audit backup launcher reload_socket verdict < checks \
          < acl enrolment < handlers joining prepared tags",
     ),
@@ -42,9 +42,9 @@ const LAYERS: &[(&str, &str)] = &[
         "crates/redis/src",
         "budget counts errors inline key_count permission replies turns \
          < abandonment arguments flushing ports requests workers \
-         < reading < ranking < shape < refusals < keys users < logins sorted \
+         < pauses reading < ranking < shape < refusals < keys users < logins sorted \
          < identity rechecking texts < hub \
-         < session < group output pubsub < acl cluster info table < sets traffic < several \
+         < session < group locking output pubsub < acl cluster info table < sets traffic < several \
          < excerpts flush < drafts < combining < moves < scripts < jobs < batches committing \
          < queues < window < gathering scan < slots < pipeline < connection < service",
     ),

@@ -164,7 +164,7 @@ class Tidings(Cluster):
         join = [] if node.founds_site else [f"--join={first.address}:{first.gossip}"]
         return Agent(
             node.name,
-            flags=join,
+            flags=[*join, "--plaintext"] if node.token else join,
             config=file,
             http_tokens=tokens,
             profile=None,

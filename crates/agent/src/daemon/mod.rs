@@ -46,6 +46,7 @@ const HTTP_PORT: u16 = 8500;
 
 /// Runs an agent in the foreground until it has left.
 pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
+    memory::set_limit(memory::limit());
     if let Some(parent) = flags.die_with_parent
         && !os::die_with_parent(parent)
     {
@@ -149,7 +150,7 @@ async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(
     systemd::reload::serve(reload_orders.clone())?;
     let about = ports.about(&loaded.settings);
     let app = App::start(node.clone(), setup, about, reload_orders.clone()).await?;
-    app.checker.start(&app.registrar);
+    app.checker.start(&app.registrar, ports.shares.probes);
     app.restart.files.send_replace(fingerprints);
     note_start(&app, flags, &loaded);
     if let Some(enrolled) = enrolled {

@@ -17,7 +17,7 @@ use crate::open_files::Shares;
 
 pub(super) struct Ports {
     pub(super) endpoint: Endpoint,
-    shares: Shares,
+    pub(super) shares: Shares,
     http: Listeners,
     dns: Option<Dns>,
     redis: Listeners,
@@ -27,8 +27,7 @@ pub(super) struct Ports {
 impl Ports {
     pub(super) fn open(loaded: &Loaded, tls: &Tls) -> Result<Ports, Failure> {
         let settings = &loaded.settings;
-        let shares = Shares::of(os::raise_file_limit(), settings.store)
-            .within(tidings_server::memory::limit());
+        let shares = Shares::of(os::raise_file_limit(), settings.store).within_memory();
         let gate = tidings_redis::Gate::new(tidings_redis::Logins::load(loaded, settings)?);
         let http = Listeners {
             plain: listen("http", settings.http, "Consul")?,

@@ -23,7 +23,7 @@ pub(super) fn explain(error: &StartError, loaded: &Loaded, for_tags: Option<Stri
 
 fn remedy<'a>(error: &StartError, loaded: &Loaded, for_tags: Option<&'a str>) -> Option<&'a str> {
     match error {
-        StartError::Encrypted { .. } => Some("pass --keyring FILE or --plaintext"),
+        StartError::Encrypted { .. } => Some("pass --keyring FILE"),
         StartError::VoterWithoutDataDir | StartError::StoreWithoutDataDir => {
             Some("pass --data-dir DIR")
         }

@@ -147,8 +147,7 @@ async fn reload_settings(
     let guard = Guard::new(&newer, &running.settings)?;
     let issuing = Issuing::read(&newer.settings)?;
     let logins = tidings_redis::Logins::load(&newer, &running.settings)?;
-    let services =
-        Defined::of(&newer.settings, |path, scripts| app.registrar.reread_files(path, scripts))?;
+    let services = Defined::of(&newer.settings, tidings_server::checks::reread_files)?;
     check_services(&running.settings.signatures, services.services())?;
     check_mirror_files(&newer.settings.mirror)?;
     parts.handlers.prepare(&newer.settings.handlers)?;

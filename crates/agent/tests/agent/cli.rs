@@ -200,7 +200,8 @@ fn members_says_so_if_its_agent_cannot_join() {
 #[test]
 fn status_says_that_an_agent_which_has_not_joined_may_not_know_the_token() {
     let seed = crate::support::free_address();
-    let agent = Agent::start("a", &["--join", &seed, "--acl-default-policy", "deny"]);
+    let agent =
+        Agent::start("a", &["--join", &seed, "--acl-default-policy", "deny", "--plaintext"]);
     let mut status = tidings();
     status.args(["status", "--http-addr", &agent.http]);
     let output = status.env("TIDINGS_TOKEN", "a-token-of-the-cluster").output().unwrap();

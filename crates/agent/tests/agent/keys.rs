@@ -321,7 +321,7 @@ fn a_keyring_that_cannot_be_used_is_named() {
     }
     for flags in [&["agent", "--bind", "0.0.0.0:0"][..], &["agent", "--join", "192.0.2.1"]] {
         let line = one_line_failure(&run(flags), 2);
-        assert!(line.contains("--keyring FILE") && line.contains("--plaintext"), "{line}");
+        assert!(line.contains("--keyring FILE") && !line.contains("plaintext"), "{line}");
     }
 }
 

@@ -7,14 +7,11 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Answer, eventually, read_answer};
+use crate::support::{Agent, Answer, eventually, read_answer, tidings_under};
 
-/// The program, with 96 MiB.
+/// The program, with 96 MiB, of which 72 are left beside the stacks.
 fn limited() -> Command {
-    let mut command = Command::new("sh");
-    let script = r#"ulimit -d 98304 && exec "$0" "$@""#;
-    command.args(["-c", script, env!("CARGO_BIN_EXE_tidings")]);
-    command
+    tidings_under("ulimit -d 98304")
 }
 
 fn register(agent: &Agent, service: &Value) -> Answer {
@@ -45,7 +42,7 @@ fn a_full_agent_refuses_only_growth_and_starts_again_with_all_that_it_accepted()
 
     let mut answers = (0..2000).map(|number| (number, register(&agent, &with_meta(number))));
     let (accepted, refusal) = answers.find(|(_, answer)| answer.status != 200).unwrap();
-    assert!(accepted > 200 && refusal.text().contains("bytes of memory"), "{}", refusal.text());
+    assert!(accepted > 150 && refusal.text().contains("bytes of memory"), "{}", refusal.text());
     assert_eq!(agent.get(&format!("/v1/agent/service/s{accepted}")).status, 404);
     reports(&agent, "memory for entries is full");
 
@@ -110,7 +107,7 @@ fn watchers_beyond_the_memory_are_told_why_they_end_and_lock_nobody_out() {
     };
     let watchers = Vec::from_iter((0..700).map(watch));
 
-    reports(&agent, "614 HTTP connections have an open request");
+    reports(&agent, "460 HTTP connections have an open request");
     let is_told = |mut watcher: &TcpStream| {
         let mut answer = [0; 1024];
         watcher.set_nonblocking(true).unwrap();
@@ -171,7 +168,7 @@ fn only_some_connections_stay_open_after_a_large_request() {
         open.push(stream);
         String::from_utf8_lossy(&answer[..length]).contains("Connection: close")
     };
-    assert_eq!((0..100).position(is_closed), Some(96));
+    assert_eq!((0..100).position(is_closed), Some(36));
 }
 
 #[test]
@@ -184,7 +181,7 @@ fn an_agent_accepts_only_as_many_checks_as_can_run_at_once() {
 
     let service = |number| json!({"Name": format!("s{number}"), "Check": check});
     let accepted = (0..1500).position(|number| register(&agent, &service(number)).status != 200);
-    assert!(accepted.is_some_and(|accepted| accepted > 500), "{accepted:?}");
+    assert!(accepted.is_some_and(|accepted| accepted > 400), "{accepted:?}");
     reports(&agent, "memory for entries is full");
 }
 

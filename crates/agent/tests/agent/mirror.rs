@@ -326,6 +326,19 @@ fn an_instance_that_moves_keeps_its_statuses_and_its_maintenance() {
 }
 
 #[test]
+fn an_instance_that_moves_under_a_failing_node_check_stays_out() {
+    let site = Site::new();
+    site.set_check("disk", "", "critical", "full");
+    let agent = site.start();
+    expect(&agent, "web", "consul disk=critical service:web=passing");
+
+    put(&agent, "agent/service/register", &json!({ "Name": "web" }));
+    expect(&agent, "web", "_service_maintenance:web=critical");
+    let notes = get(&agent, "agent/checks")["_service_maintenance:web"]["Notes"].to_string();
+    assert!(notes.contains("disk"), "{notes}");
+}
+
+#[test]
 fn the_status_tells_of_filtered_lists_and_of_held_requests() {
     let site = Site::new();
     let agent = site.start();

@@ -34,20 +34,20 @@ fn what_consul_refuses_and_earlier_releases_accepted_gets_one_warning() {
     let check = json!({ "TTL": "1h", "HTTP": "http://127.0.0.1:1", "Interval": "1s" });
     let sidecar = json!({ "SidecarService": {} });
     let service = json!({
-        "Name": "web", "Address": "0.0.0.0", "Chek": check, "Checks": [check], "Connect": sidecar,
+        "Name": "web", "Address": "0.0.0.0", "Token": "t", "Checks": [check], "Connect": sidecar,
     });
     // The Go client sends the fields that it does not use.
     let unused = json!({ "TTL": "1h", "Method": "", "Header": null, "TLSSkipVerify": false });
     let clean = json!({ "Name": "db", "Namespace": "", "Check": unused });
-    for service in [&service, &service, &clean, &json!({ "Name": "last", "x": 1 })] {
+    for service in [&service, &service, &clean, &json!({ "Name": "last", "Token": "t" })] {
         register(&agent, "", service);
     }
     let log = eventually("the log is complete", || {
         Some(agent.log()).filter(|it| it.contains("\"last\""))
     });
     for expected in [
-        "Chek is ignored: a service has no such field; did you mean Check?",
-        "Checks[0].HTTP is ignored: a check of the type ttl has no such field",
+        "\"web\", registered over HTTP: Token is ignored",
+        "Checks[0].HTTP is ignored: a check of the type ttl does not use it",
         "Address = \"0.0.0.0\": expected an address that clients can reach",
         "Connect.SidecarService is ignored",
     ] {
@@ -55,10 +55,33 @@ fn what_consul_refuses_and_earlier_releases_accepted_gets_one_warning() {
     }
     assert!(!log.contains("\"db\""), "{log}");
     assert_eq!(agent.get("/v1/agent/service/web").json()["Address"], "");
-    let is_in_status = || agent.get("/v1/tidings/status").text().contains("Chek is ignored");
+    let is_in_status = || agent.get("/v1/tidings/status").text().contains("HTTP is ignored");
     assert!(is_in_status());
     register(&agent, "", &json!({ "Name": "web" }));
     assert!(!is_in_status(), "the warning ends with its cause");
+}
+
+#[test]
+fn a_registration_with_a_field_that_is_not_understood_changes_nothing() {
+    let agent = Agent::start("a", &[]);
+    let check = json!({ "TCP": "127.0.0.1:1", "Interval": "1s" });
+    for (route, mut body, expected) in [
+        ("service", json!({ "HealthCheck": check }), "unknown field HealthCheck"),
+        ("service", json!({ "Chek": check }), "unknown field Chek; did you mean Check?"),
+        ("service", json!({ "Check": { "TTL": "1s", "Statu": "passing" } }), "Check.Statu"),
+        ("service", json!({ "Weights": { "Pasing": 2 } }), "Weights.Pasing"),
+        ("service", json!({ "Ports": [{ "Port": 1, "Default": true, "Nam": "a" }] }), "[0].Nam"),
+        ("service", json!({ "Connect": { "Native": "true" } }), "Connect.Native"),
+        ("service", json!({ "Proxy": { "Upstreams": [{ "Port": 1 }] } }), "Upstreams[0].Port"),
+        ("check", json!({ "TTL": "1s", "Service": "web" }), "unknown field Service"),
+    ] {
+        body["Name"] = "web".into();
+        let answer = agent.put(&format!("/v1/agent/{route}/register"), body.to_string().as_bytes());
+        assert!(answer.status == 400 && answer.text().contains(expected), "{}", answer.text());
+    }
+    for what in ["services", "checks"] {
+        assert_eq!(agent.get(&format!("/v1/agent/{what}")).json(), json!({}));
+    }
 }
 
 #[test]

@@ -82,13 +82,13 @@ fn what_the_agent_does_not_use_gets_a_warning_with_file_and_field() {
         ("g.json.txt", br#"{"name": "g"}"#),
     ]);
     for expected in [
-        "a.json: service.chekc is ignored: a service has no such field; did you mean Check?",
-        "a.json: service.token is ignored: ACL tokens are not used",
+        "a.json: unknown field service.chekc; did you mean Check?",
+        "a.json: service.token is ignored: this agent does not use it",
         "b.json: port occurs more than once",
         "b.json: ID is ignored: id replaces it",
         "c.toml: address = \"db:80\": expected an IP address or a host name",
         "c.toml: check.tcp = \"db\": expected HOST:PORT",
-        "d.hcl: chekcs is ignored; did you mean checks?",
+        "d.hcl: unknown field chekcs; did you mean checks?",
         "d.hcl has more than services and checks: the agent ignores datacenter",
         "g.json.txt: expected a name that ends in .json, .toml or .hcl",
     ] {
@@ -166,8 +166,8 @@ fn reload(agent: &Agent, flags: &[&str]) -> String {
 fn a_reload_prints_the_warnings_about_files() {
     let (agent, dir) = start(&[("web.hcl", HCL.as_bytes())]);
     let file = dir.path().join("web.hcl");
-    fs::write(&file, HCL.replace("service", "servcie")).unwrap();
-    let fault = "servcie is neither a service nor a check; its earlier content stays in use";
+    fs::write(&file, HCL.replace("port = 80", "port = 80, token = \"t\"")).unwrap();
+    let fault = "service.token is ignored: this agent does not use it";
     let warning = format!("{}: {fault}", file.display());
     assert_eq!(reload(&agent, &[]), format!("reloaded a\nchanged: nothing\nwarning: {warning}\n"));
     let answer: Value = serde_json::from_str(&reload(&agent, &["--json"])).unwrap();
@@ -186,16 +186,41 @@ fn a_misspelt_block_and_a_reload_remove_nothing() {
         let (agent, dir) = start(&[(name, text.as_bytes())]);
         let before = definitions(&agent);
         fs::write(dir.path().join(name), text.replace(right, wrong)).unwrap();
-        for _ in 0..2 {
-            let printed = reload(&agent, &[]);
-            let fault = "is neither a service nor a check; its earlier content stays in use";
-            assert!(printed.contains(&format!("{name}: {wrong} {fault}")), "{printed}");
-            assert_eq!(definitions(&agent), before);
-        }
+        let refusal = agent.put("/v1/agent/reload", b"").text();
+        assert!(refusal.contains(&format!("{name}: unknown field {wrong}")), "{refusal}");
+        assert_eq!(definitions(&agent), before);
+
         fs::write(dir.path().join(name), r#"{"services": [], "datacenter": "x"}"#).unwrap();
         reload(&agent, &[]);
         assert_eq!(definitions(&agent), [json!({}), json!({})]);
     }
+}
+
+#[test]
+fn an_unknown_field_fails_validate_and_a_reload_and_at_a_start_only_a_service_without_a_check() {
+    let files = [
+        ("a.hcl", r#"service { name = "a" chek { ttl = "1h" } }"#),
+        ("b.hcl", r#"service { name = "b" } chek { service_id = "b" ttl = "1h" }"#),
+        ("c.hcl", r#"service { name = "c" tag = "x" check { ttl = "1h" status = "passing" } }"#),
+        ("d.hcl", r#"service { name = "d" } telemetry { disable_hostname = true }"#),
+    ];
+    let (agent, dir) = start(&files.map(|(name, text)| (name, text.as_bytes())));
+    let is_healthy = |id| agent.get(&format!("/v1/agent/health/service/id/{id}")).status == 200;
+    let is_reported = || agent.get("/v1/tidings/verdict").text().contains("service_field_unknown");
+    assert_eq!(["a", "b", "c", "d"].map(is_healthy), [false, false, true, true]);
+    assert!(is_reported());
+
+    let printed = run(&["validate", dir.path().to_str().unwrap()]).stderr;
+    let printed = String::from_utf8_lossy(&printed);
+    assert!(printed.contains("3 errors"), "{printed}");
+    assert_eq!(agent.put("/v1/agent/reload", b"").status, 400);
+
+    for name in ["a", "b", "c"] {
+        let text = format!("service {{ name = \"{name}\" }}");
+        fs::write(dir.path().join(format!("{name}.hcl")), text).unwrap();
+    }
+    reload(&agent, &[]);
+    assert!(is_healthy("a") && is_healthy("b") && !is_reported());
 }
 
 #[test]

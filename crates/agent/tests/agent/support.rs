@@ -46,6 +46,14 @@ pub(crate) fn tidings_at_home(home: &Path) -> Command {
     command
 }
 
+/// The program, under limits that a command of the shell sets.
+pub(crate) fn tidings_under(limits: &str) -> Command {
+    let mut command = Command::new("sh");
+    let script = format!(r#"{limits} && exec "$0" "$@""#);
+    command.args(["-c", &script, env!("CARGO_BIN_EXE_tidings")]);
+    command
+}
+
 /// Sets `data_dir = "off"`, unless the agent has a settings file or `--dev`. Flags override it.
 fn keep_nothing(command: &mut Command, flags: &[&str]) {
     let may_choose = |flag: &&str| flag.starts_with("--config") || flag.ends_with("-dev");

@@ -26,6 +26,9 @@ const SERVING: [&[u8]; 4] = [
     b"\0\0\x0f\x01\x05\0\0\0\x01\0\x0bgrpc-status\x010",
 ];
 
+/// `web.test` in the Huffman code of HTTP/2.
+const WEB_TEST: [u8; 6] = [0xF0, 0x58, 0xD7, 0x49, 0x50, 0x9F];
+
 pub(crate) fn server_config(certificate: &str) -> Arc<ServerConfig> {
     let chain = vec![CertificateDer::from_pem_file(certificate).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(include_bytes!("tls/key.pem")).unwrap();
@@ -64,6 +67,11 @@ fn answer(mut stream: StreamOwned<ServerConnection, TcpStream>) -> io::Result<u6
                 stream.read_exact(&mut byte)?;
                 request.extend(byte);
             }
+            // As an ingress does, it routes by the authority.
+            let has_authority = request.windows(WEB_TEST.len()).any(|it| it == WEB_TEST);
+            if stream.conn.server_name().is_some() && !has_authority {
+                return Ok(0);
+            }
             &SERVING.concat()
         }
         _ => b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
@@ -97,6 +105,11 @@ fn checks_verify_the_certificate_unless_told_otherwise_and_survive_a_restart() {
         ("misnamed", "critical", json!({ "HTTP": url })),
         ("skipped", "passing", json!({ "HTTP": url, "tls_skip_verify": true })),
         ("grpc", "passing", json!({ "GRPC": addr, "GRPCUseTLS": true, "TLSSkipVerify": true })),
+        (
+            "routed",
+            "passing",
+            json!({ "GRPC": addr, "GRPCUseTLS": true, "TLSServerName": "web.test" }),
+        ),
         ("tcp", "critical", json!({ "TCP": addr, "TCPUseTLS": true })),
     ] {
         check["Interval"] = json!("200ms");

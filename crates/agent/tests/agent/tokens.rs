@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::support::{Agent, PATIENCE, eventually, read_answer};
+use crate::support::{Agent, PATIENCE, eventually, one_line_failure, read_answer, run};
 
 const TOKENS: &str = "metrics the-metrics-token\nwrite the-write-token\n";
 
@@ -82,4 +82,30 @@ fn a_token_for_metrics_opens_nothing_else_and_wrong_tokens_are_counted_and_logge
         eventually(&line, || agent.log().contains(&line).then_some(()));
     }
     assert!(!agent.log().contains("a-wrong-guess"));
+}
+
+#[test]
+fn under_deny_an_agent_without_a_keyring_takes_no_members() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let flags = ["--acl-default-policy", "deny", "--data-dir", data.to_str().unwrap()];
+    let start = || start(&dir.path().join("tokens"), TOKENS, &flags);
+    let mut guarded = start();
+    guarded.wait_until_ready();
+    assert!(guarded.log().contains("needs a keyring") && !guarded.log().contains("plaintext"));
+    let status = guarded.get("/v1/tidings/status?token=the-write-token").json();
+    assert!(status["warnings"].to_string().contains("needs a keyring"), "{status}");
+    assert_eq!(guarded.put("/v1/kv/secret?token=the-write-token", b"1").status, 200);
+
+    let other = Agent::start("b", &["--acl-default-policy", "off"]);
+    assert_ne!(other.put(&format!("/v1/agent/join/{}", guarded.gossip), b"").status, 200);
+    assert_eq!(other.get("/v1/kv/secret").status, 404);
+
+    let joining = run(&["agent", "--acl-default-policy", "deny", "--join", &other.gossip]);
+    assert!(one_line_failure(&joining, 2).contains("--keyring FILE"));
+
+    guarded.kill();
+    let guarded = start();
+    guarded.wait_until_ready();
+    assert_eq!(guarded.get("/v1/kv/secret?token=the-write-token").status, 200);
 }

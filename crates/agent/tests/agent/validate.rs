@@ -64,10 +64,10 @@ fn every_problem_is_named_with_its_file_and_field() {
     let settings =
         ["1: bind", "2: unknown key \"jion\"", "4: keyring", "6: dns", "7: http", "9: gossip"];
     settings.iter().for_each(|it| expect_all(&problems, &[&format!("error: agent.toml:{it}")]));
-    expect_all(&problems, &["warning: agent.toml:5: cluster", "8 errors and 2 warnings"]);
+    expect_all(&problems, &["warning: agent.toml:5: cluster", "9 errors and 1 warning"]);
     expect_all(
         &problems,
-        &["error: s/a.json: port", "error: s/b.json", "warning: s/c.json", "chekc"],
+        &["error: s/a.json: port", "error: s/b.json", "error: s/c.json", "chekc"],
     );
     assert!(!problems.contains(secret), "{problems}");
     let (code, out, _) = within(&dir, "validate s/b.json");
@@ -76,13 +76,13 @@ fn every_problem_is_named_with_its_file_and_field() {
 
 #[test]
 fn a_warning_fails_the_check_and_shows_in_the_status() {
-    let dir = folder(&[("web.json", r#"{"service": {"name": "web", "chekc": {"ttl": "1m"}}}"#)]);
+    let dir = folder(&[("web.json", r#"{"service": {"name": "web", "token": "t"}}"#)]);
     let path = dir.path().to_str().unwrap();
     let output = run(&["validate", path, "--json"]);
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((output.status.code(), &report["errors"]), (Some(1), &json!([])));
     let warning = report["warnings"][0].as_str().unwrap();
-    expect_all(warning, &["web.json", "chekc"]);
+    expect_all(warning, &["web.json", "token"]);
     let agent = Agent::start("a", &["--services", path]);
     assert_eq!(agent.get("/v1/tidings/status").json()["warnings"], json!([warning]));
     let screen = String::from_utf8(run(&["status", "--http-addr", &agent.http]).stdout).unwrap();

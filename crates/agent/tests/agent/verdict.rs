@@ -66,7 +66,7 @@ fn a_refused_reload_is_remembered_and_keeps_the_agent_from_stopping() {
 
     for (settings, shown, code, warning) in [
         ("join = [,]", "(reload_refused)", 1, "start"),
-        ("acl_default_policy = 'deny'", "(restart_pending)", 0, "changes acl_default_policy"),
+        ("acl_default_policy = 'allow'", "(restart_pending)", 0, "changes acl_default_policy"),
         ("", "All 2 members are alive", 0, ""),
     ] {
         std::fs::write(&file, settings).unwrap();

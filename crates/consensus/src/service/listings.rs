@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidings_proto::base::shares;
+
 use super::SessionScope;
 use crate::model::{Entry, List, Listed, Scope, Session};
 use crate::state::State;
@@ -86,10 +88,10 @@ impl<S: Clone + Ord, T: Listed> Recent<S, T> {
     }
 
     fn make_room_for(&mut self, list: &List<T>) {
-        let counted = |list: &List<T>| list.weight().min(COUNTED_BYTES_MAX);
+        let counted = |list: &List<T>| list.weight().min(shares::STRONG_LISTS.bytes() / 4);
         let mut kept: usize = self.0.values().map(|made| counted(&made.list)).sum();
 
-        while kept + counted(list) > RECENT_BYTES_MAX {
+        while kept + counted(list) > shares::STRONG_LISTS.bytes() {
             let oldest = self.0.iter().min_by_key(|(_, made)| (made.is_used, made.checked));
             let (scope, made) = oldest.expect("a single list has room");
             kept -= counted(&made.list);
@@ -99,12 +101,6 @@ impl<S: Clone + Ord, T: Listed> Recent<S, T> {
         }
     }
 }
-
-/// The weight of the lists of one kind, nearly all of which belongs to the state anyway. Beyond
-/// it, the oldest list is dropped.
-const RECENT_BYTES_MAX: usize = 32 << 20;
-/// A longer list counts as this much, so that it is shared too.
-const COUNTED_BYTES_MAX: usize = RECENT_BYTES_MAX / 4;
 
 #[cfg(test)]
 mod tests {
@@ -141,6 +137,6 @@ mod tests {
 
         let lists = (0..100).map(|length| listings.keys(&state, &tree(&"k".repeat(length))).0);
         let weight = lists.map(|list| list.weight()).max().unwrap();
-        assert_eq!(listings.keys.0.len(), RECENT_BYTES_MAX / weight);
+        assert_eq!(listings.keys.0.len(), shares::STRONG_LISTS.bytes() / weight);
     }
 }

@@ -16,6 +16,7 @@ use tidings_server::acl::Resource;
 use tidings_server::audit::{Action, Change};
 use tidings_server::checks::{Source, check_namespace, named_ports, service_port};
 use tidings_server::document::Fields;
+use tidings_server::document::go_types::{CONNECT, DEFINITION, PROXY, Type};
 
 use super::administrators::pass_on;
 use super::registering::{External, may_offer};
@@ -209,6 +210,7 @@ fn parse(body: &[u8], own_datacenter: &str) -> Result<(String, Fields), ApiError
 
 fn addition(node: String, fields: &Fields) -> Result<Registration, ApiError> {
     let registration = registration(node, fields).map_err(ApiError::bad)?;
+    ignore(fields, &["Locality"]);
     refuse_unknown(fields, "a registration")?;
     Ok(registration)
 }
@@ -274,20 +276,21 @@ fn service(fields: &Fields) -> Result<Service, String> {
     let tagged = fields.object("TaggedAddresses")?.map(|all| all.members()).transpose()?;
     for (tag, own) in tagged.into_iter().flatten() {
         service.tagged_addresses.insert(tag, (address(&own)?, own.number("Port")?.unwrap_or(0)));
-        own.warn_of_unused("a tagged address");
+        own.note_unused("a tagged address", "");
     }
     // Go's client sends two zeros if it has no weights.
     if let Some(weights) = fields.object("Weights")?.filter(|_| fields.is_set("Weights")) {
         let weight = |name| Ok::<u16, String>(weights.number(name)?.unwrap_or(1));
         service.weights = Weights { passing: weight("Passing")?, warning: weight("Warning")? };
-        weights.warn_of_unused("Weights");
+        weights.note_unused("Weights", "");
     }
     service.kind = fields.text("Kind")?.unwrap_or_default();
     service.enable_tag_override = fields.flag("EnableTagOverride")?;
-    (service.proxy, service.connect) = (as_given(fields, "Proxy")?, as_given(fields, "Connect")?);
+    service.proxy = as_given(fields, "Proxy", PROXY)?;
+    service.connect = as_given(fields, "Connect", CONNECT)?;
     ignore(fields, &["CreateIndex", "ModifyIndex", "ContentHash", "Datacenter", "Locality"]);
     ignore(fields, &["SocketPath"]); // beside `Port`
-    fields.warn_of_unused("a service");
+    fields.note_unused("a service", "");
     Ok(service)
 }
 
@@ -311,10 +314,10 @@ fn check(fields: &Fields) -> Result<Check, String> {
         notes: fields.text("Notes")?.unwrap_or_default(),
         kind: fields.text("Type")?.or(kind.map(str::to_owned)).unwrap_or_default(),
         output: fields.text("Output")?.unwrap_or_default(),
-        definition: as_given(fields, "Definition")?,
+        definition: as_given(fields, "Definition", DEFINITION)?,
     };
     ignore(fields, &["ServiceName", "ServiceTags", "CreateIndex", "ModifyIndex"]);
-    fields.warn_of_unused("a check");
+    fields.note_unused("a check", "");
     Ok(check)
 }
 
@@ -328,8 +331,10 @@ fn address(fields: &Fields) -> Result<String, String> {
     Ok(address)
 }
 
-/// An object as JSON, or nothing if it says nothing.
-fn as_given(fields: &Fields, name: &str) -> Result<String, String> {
+/// An object as JSON, or nothing if it says nothing. In another spelling, a definition that release
+/// 0.9 has stored would count as changed when it is repeated, and would lose its results.
+fn as_given(fields: &Fields, name: &str, kind: Type) -> Result<String, String> {
+    fields.typed_object(name, kind); // notes its flaws
     let is_set = fields.object(name)?.is_some() && fields.is_set(name);
     Ok(fields.value(name).filter(|_| is_set).map(|value| value.to_string()).unwrap_or_default())
 }
@@ -341,7 +346,8 @@ fn ignore(fields: &Fields, names: &[&str]) {
 
 /// Fails if any object of the request has a field that is set and was not read.
 fn refuse_unknown(fields: &Fields, what: &str) -> Result<(), ApiError> {
-    fields.warn_of_unused(what);
+    fields.note_unused(what, "");
+    fields.refuse_flaws().map_err(|flaw| ApiError::bad(format!("nothing was changed: {flaw}")))?;
     match fields.warnings().first() {
         Some(first) => {
             Err(ApiError::bad(format!("nothing was changed, because otherwise {first}")))

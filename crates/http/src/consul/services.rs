@@ -133,6 +133,7 @@ pub(super) async fn register(
     const REPLACE: &str = "replace-existing-checks";
     let fields = fields(body).await?;
     let definition = Definition::read(&fields, Source::Http).map_err(ApiError::bad)?;
+    fields.refuse_flaws().map_err(ApiError::bad)?;
     let only = truth(&query, REPLACE).unwrap_or(query.has(REPLACE));
     let id = definition.service.id.clone();
     may_offer(&app, &caller, &definition.service.name)?;
@@ -178,6 +179,7 @@ pub(super) async fn register_check(
     };
     let check =
         CheckDefinition::read(&fields, Source::Http, &name, &name).map_err(ApiError::bad)?;
+    fields.refuse_flaws().map_err(ApiError::bad)?;
     may_change(&app, &caller, service.as_deref())?;
     may_define(&app, &caller, &check)?;
     let _room = app.registrar.reserve(None, std::slice::from_ref(&check)).await?;

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use serde_json::{Map, Value};
+use serde_json::Map;
 use tidings::Service;
 use tidings::services::last_known::BehindCut;
 use tidings::services::{Check, Health, Host, Instance};
 use tidings_server::api::catalog as api;
 use tidings_server::checks::CheckView;
+use tidings_server::document::go_types::{CONNECT, DEFINITION, PROXY};
 use tidings_settings::duration;
 
 const SERF_HEALTH: &str = "serfHealth";
@@ -141,7 +142,7 @@ pub(super) fn as_registered(service: &Service, created: u64, modified: u64) -> a
     let address = |(tag, (address, port)): (&String, &(String, u16))| {
         (tag.clone(), api::Address { address: address.clone(), port: *port })
     };
-    let mut proxy = object(&service.proxy);
+    let mut proxy = PROXY.shown(&service.proxy);
     for always in ["MeshGateway", "Expose"] {
         proxy.entry(always).or_insert_with(|| Map::new().into());
     }
@@ -159,7 +160,7 @@ pub(super) fn as_registered(service: &Service, created: u64, modified: u64) -> a
         weights: api::Weights { passing: weights.passing, warning: weights.warning },
         enable_tag_override: service.enable_tag_override,
         proxy,
-        connect: object(&service.connect),
+        connect: CONNECT.shown(&service.connect),
         peer_name: String::new(),
         create_index: created,
         modify_index: modified,
@@ -178,14 +179,9 @@ pub(super) fn check(node: &str, check: &Check, service: Option<&Service>) -> api
         service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
         service_tags: service.map(|service| service.tags.clone()).unwrap_or_default(),
         kind: check.kind.clone(),
-        definition: object(&check.definition),
+        definition: DEFINITION.shown(&check.definition),
         ..api::Check::default()
     }
-}
-
-/// Programs that use the library can store any text. What is not an object must not spoil a lookup.
-fn object(json: &str) -> Map<String, Value> {
-    if json.is_empty() { Map::new() } else { serde_json::from_str(json).unwrap_or_default() }
 }
 
 fn tags_of(ip: IpAddr) -> [&'static str; 2] {

@@ -2,7 +2,7 @@
 
 mod checkers;
 
-use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Extension;
@@ -16,12 +16,16 @@ use tokio::task::JoinSet;
 
 use self::checkers::Panel;
 use super::reports::{self, Outcome, Reports, Source};
+use crate::server::body::json_body;
+use crate::server::budget::Footprint;
 use crate::server::page::Page;
 use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, json};
+use crate::server::{ApiError, App, Caller, chunks};
 
 /// Instances whose agents are asked. The others are listed without output.
 pub(super) const ASKED_MAX: usize = 32;
+/// The limit of a registration.
+const INSTANCE_BYTES_MAX: usize = 64 << 10;
 
 /// `/v1/tidings/services/NAME`: the instances. Those that are not healthy have the output of their
 /// checks, or the reason why it is missing. With `history`, all have that and their last changes.
@@ -35,58 +39,83 @@ pub(super) async fn service(
     let (page, history) = (Page::parse(&query)?, query.has("history"));
     let listing = app.catalog.packed(&name);
     let visible = listing.instances.iter().filter(|instance| caller.sees_instance(instance));
-    let all: Vec<_> = visible.map(|instance| instance.unpack()).collect();
-    if all.is_empty() {
+    let mut found = Vec::from_iter(visible.cloned());
+    if found.is_empty() {
         let text = format!("no node offers the service {name:?}");
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
     }
-    let all = all.iter().map(|instance| &**instance);
-    let mut found: Vec<&Instance> = all.filter(|instance| is_found(&page, instance)).collect();
+    found.retain(|it| page.search().is_empty() || is_found(&page, &it.unpack()));
     if page.is_limited() {
-        found.sort_by_cached_key(|it| (Reverse(it.health()), it.host.name.as_str()));
+        found.sort_by(|a, b| b.health.cmp(&a.health).then(a.host.name.cmp(&b.host.name)));
     }
     let (listed, headers) = page.cut(found);
-    let mut described: Vec<_> = listed.iter().map(|it| describe(it, history)).collect();
-    let (places, sources) = sources(&app, &listed, &mut described, history);
+
+    // Only the instances that are asked stay unpacked, or a few viewers could fill the memory.
+    let panel = Panel::new(Arc::clone(&app));
+    let mut wanted = Vec::from_iter(0..listed.len());
+    wanted.retain(|at| !sources_of(&panel, &listed[*at].unpack(), history).is_empty());
+    wanted.sort_by_key(|at| listed[*at].health == Health::Passing);
+    let unasked = BTreeSet::from_iter(wanted.split_off(wanted.len().min(ASKED_MAX)));
+    let asked = Vec::from_iter(wanted.into_iter().map(|at| (at, listed[at].unpack())));
+
+    let mut sources = Vec::new();
+    let mut places = Vec::new();
+    for (at, instance) in &asked {
+        sources.extend(sources_of(&panel, instance, history));
+        places.resize(sources.len(), *at);
+    }
     let outcomes =
         if history { reports.of(&app, &sources).await } else { outputs(&app, &sources).await };
-    for ((at, source), outcome) in places.into_iter().zip(&sources).zip(outcomes) {
-        match source.instance.host.external {
-            Some(_) => checkers::add_report(&mut described[at], &source.agent_name, &outcome),
-            None => add_report(&mut described[at], outcome),
-        }
+    let mut answers = BTreeMap::<usize, Vec<(String, Outcome)>>::new();
+    for ((at, source), outcome) in places.into_iter().zip(sources).zip(outcomes) {
+        answers.entry(at).or_default().push((source.agent_name, outcome));
     }
-    described.iter_mut().for_each(|instance| checkers::redact(&caller, instance));
-    Ok((headers, json(&described, query.pretty())?).into_response())
+
+    let footprint = Footprint::new(size_of_val(&listed[..]), INSTANCE_BYTES_MAX, None);
+    let described = listed.into_iter().enumerate().map(move |(at, packed)| {
+        let answers = answers.remove(&at).unwrap_or_default();
+        let mut described = explained(&panel, &packed.unpack(), history, answers);
+        if history && unasked.contains(&at) {
+            let text = format!("only {ASKED_MAX} instances are asked at once: narrow the search");
+            described.error = Some(text);
+        }
+        checkers::redact(&caller, &mut described);
+        described
+    });
+    let body = chunks::json_list(described, query.pretty()).map_err(ApiError::internal)?;
+    Ok((headers, Extension(footprint), json_body(body)).into_response())
 }
 
-/// The agents to ask, each with the place of its instance in the list.
-fn sources<'a>(
-    app: &App,
-    listed: &[&'a Instance],
-    described: &mut [api::Instance],
+/// The agents to ask about an instance.
+fn sources_of<'a>(panel: &Panel, instance: &'a Instance, history: bool) -> Vec<Source<'a>> {
+    let host = &instance.host;
+    // A passing external instance is wanted too, because one of its checkers may disagree.
+    if host.external.is_some() {
+        return panel.explain(instance, &mut describe(instance, history));
+    }
+    let is_wanted = host.alive && (history || instance.health() != Health::Passing);
+    let own = || Source { instance, agent: host.id, agent_name: host.name.clone() };
+    Vec::from_iter(is_wanted.then(own))
+}
+
+/// An instance with the answers of its agents, by their names.
+fn explained(
+    panel: &Panel,
+    instance: &Instance,
     history: bool,
-) -> (Vec<usize>, Vec<Source<'a>>) {
-    let panel = Panel::new(app);
-    let mut wanted = Vec::new();
-    for (at, &instance) in listed.iter().enumerate() {
-        let host = &instance.host;
-        // A passing external instance is wanted too, because one of its checkers may disagree.
-        if host.external.is_some() {
-            wanted.push((at, panel.explain(instance, &mut described[at])));
-        } else if host.alive && (history || instance.health() != Health::Passing) {
-            let own = Source { instance, agent: host.id, agent_name: host.name.clone() };
-            wanted.push((at, vec![own]));
+    answers: Vec<(String, Outcome)>,
+) -> api::Instance {
+    let mut described = describe(instance, history);
+    if instance.host.external.is_some() {
+        panel.explain(instance, &mut described);
+    }
+    for (agent, outcome) in answers {
+        match instance.host.external {
+            Some(_) => checkers::add_report(&mut described, &agent, &outcome),
+            None => add_report(&mut described, outcome),
         }
     }
-
-    wanted.retain(|(_, sources)| !sources.is_empty());
-    wanted.sort_by_key(|(at, _)| listed[*at].health() == Health::Passing);
-    for (at, _) in wanted.split_off(wanted.len().min(ASKED_MAX)).into_iter().filter(|_| history) {
-        let text = format!("only {ASKED_MAX} instances are asked at once: narrow the search");
-        described[at].error = Some(text);
-    }
-    wanted.into_iter().flat_map(|(at, all)| all.into_iter().map(move |it| (at, it))).unzip()
+    described
 }
 
 pub(super) fn is_found(page: &Page, instance: &Instance) -> bool {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidings::questions::Question;
+use tidings_server::key_locks::Coordinator;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::reports::{self, encoded};
@@ -16,7 +17,9 @@ const INQUIRIES_MAX: usize = 16;
 /// An agent of a later version may ask for something else, and gets no answer.
 pub(crate) async fn answer(app: Arc<App>, mut questions: mpsc::Receiver<Question>) {
     let places = Arc::new(Semaphore::new(INQUIRIES_MAX));
+    let coordinator = Arc::<Coordinator>::default();
     while let Some(question) = questions.recv().await {
+        let Some(question) = coordinator.answer(question) else { continue };
         if let Some(answer) = reports::answer(&app, &question.text) {
             question.answer(answer);
         } else if let Ok(inquiry) = serde_json::from_slice(&question.text)

@@ -66,7 +66,13 @@ pub(super) async fn status(
         log_lines_dropped: log::lines_dropped(),
         alarms: overview::alarms(&app).collect(),
         zones: overview::zones(&caller, &app.node.members()).0,
-        warnings: app.registrar.warnings(),
+        warnings: app
+            .about
+            .keyring_warning
+            .iter()
+            .cloned()
+            .chain(app.registrar.warnings())
+            .collect(),
         resident_bytes: os::usage().resident_bytes,
         ..of_node
     };

@@ -18,15 +18,13 @@ use super::in_use::InUse;
 use super::work::{self, ClientId, Meter};
 use super::{ApiError, gzip};
 
-/// What one generation of bodies holds, and one of indexes. What nobody has asked for during two of
-/// them is dropped, unless a request holds it.
-const GENERATION_BYTES_MAX: usize = 4 << 20;
-/// Longer bodies are kept apart, so that one does not displace all others.
-const SMALL_BYTES_MAX: usize = GENERATION_BYTES_MAX / 8;
-/// Beyond this, the oldest of those are dropped. The newest stays, whatever its size.
-const LARGE_BYTES_MAX: usize = 32 << 20;
 /// What an index or a body costs besides its key and its text.
 const OVERHEAD_BYTES: usize = 256;
+
+/// Longer bodies are kept apart, so that one does not displace all others.
+fn small_bytes_max() -> usize {
+    memory::CACHED_GENERATION.bytes() / 8
+}
 
 #[derive(Default)]
 pub(crate) struct Answers {
@@ -136,7 +134,7 @@ impl Answers {
         };
 
         kept.large.retain(|(other, _)| **other != *key);
-        if body.plain.len() > SMALL_BYTES_MAX {
+        if body.plain.len() > small_bytes_max() {
             kept.small.remove(key);
             kept.insert_large(key, Arc::clone(&body));
         } else {
@@ -221,7 +219,7 @@ impl Kept {
     }
 
     fn insert_large(&mut self, key: &str, body: Arc<Rendered>) {
-        let room = memory::share(32, LARGE_BYTES_MAX).saturating_sub(body.plain.len());
+        let room = memory::CACHED_LARGE_ANSWERS.bytes().saturating_sub(body.plain.len());
         while self.large_bytes() > room {
             self.large.pop_front();
         }
@@ -259,7 +257,7 @@ impl<T: Clone> Generations<T> {
     }
 
     fn make_young(&mut self, key: &str, value: T, bytes: usize, stays: fn(&T) -> bool) {
-        if self.young_bytes + bytes > memory::share(128, GENERATION_BYTES_MAX) {
+        if self.young_bytes + bytes > memory::CACHED_GENERATION.bytes() {
             self.old.retain(|_, (value, _)| stays(value));
             self.old.extend(self.young.drain());
             self.young_bytes = 0;
@@ -303,7 +301,10 @@ mod tests {
         }
         let kept = answers.locked();
         let bodies = kept.small.young.values().chain(kept.small.old.values()).map(|it| &it.0);
-        assert!(bodies.map(|body| body.plain.len()).sum::<usize>() <= 2 * GENERATION_BYTES_MAX);
+        assert!(
+            bodies.map(|body| body.plain.len()).sum::<usize>()
+                <= 2 * memory::CACHED_GENERATION.bytes()
+        );
     }
 
     #[test]
@@ -326,8 +327,8 @@ mod tests {
     #[test]
     fn the_newest_body_stays_at_any_size_and_displaced_ones_leave_their_index() {
         let answers = Answers::default();
-        put(&answers, "large", 1, vec![0; SMALL_BYTES_MAX + 1]);
-        put(&answers, "huge", 2, vec![0; LARGE_BYTES_MAX + 1]);
+        put(&answers, "large", 1, vec![0; small_bytes_max() + 1]);
+        put(&answers, "huge", 2, vec![0; memory::CACHED_LARGE_ANSWERS.bytes() + 1]);
 
         let state = |key| answers.get(key).map(|answer| (answer.index, answer.body.is_some()));
         assert_eq!([state("large"), state("huge")], [Some((1, false)), Some((2, true))]);

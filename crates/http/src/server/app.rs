@@ -183,6 +183,7 @@ pub struct AgentInfo {
     /// Whether signatures are on.
     pub(crate) signs: bool,
     pub(crate) is_acl_chosen: bool,
+    pub(crate) keyring_warning: Option<String>,
     votes_or_stores: bool,
     pub(crate) hashes_indexes: bool,
     pub(crate) is_voter: bool,
@@ -210,6 +211,7 @@ impl App {
             Registrar::start(node.clone(), dir, saved, last_run, services, runners, has_setup)
                 .map_err(|error| Failure::Failed(format!("services: {error}")))?;
         registrar.mirror(&setup.mirror);
+        let checker = Checker::new(node.clone(), dir).await;
         setup.tags.forget_replaced().await;
         // Microseconds since 1970: no node applies that many changes in its lifetime.
         let index_base = about.started_ms.max(newest_ms + 1).saturating_mul(1000);
@@ -225,7 +227,7 @@ impl App {
             registrations: Registrations::default(),
             queries: Queries::new(node.clone(), acl.clone(), &about.datacenter),
             registrar,
-            checker: Checker::new(node.clone()),
+            checker,
             tags: setup.tags,
             polls: Polls::new(about.votes_or_stores),
             foreign_site: watch::Sender::new(None),
@@ -348,6 +350,7 @@ impl AgentInfo {
             data_dir: settings.data_dir.as_ref().map(|dir| dir.display().to_string()),
             signs: settings.signatures.is_on(),
             is_acl_chosen: settings.is_acl_chosen,
+            keyring_warning: settings.keyring_warning(),
             votes_or_stores: settings.voter || settings.store,
             hashes_indexes: settings.hashed_indexes,
             is_voter: settings.voter,

@@ -2,7 +2,7 @@
 //!
 //! Such an answer holds a part of a common budget until its last byte is sent. If the budget is
 //! used up, further ones wait, and clients that have stopped reading lose their connection. Requests
-//! have a budget of their own, and wait for it before their body is read.
+//! have budgets of their own, and wait for them before their body is read.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -27,8 +27,7 @@ use super::chunks::CHUNK_BYTES;
 use super::keys::Listing;
 use super::query::Query;
 
-const BUDGET_BYTES_MAX: usize = 32 * 1024 * 1024;
-const REQUEST_BUDGET_BYTES_MAX: usize = 1 << 30;
+const HEALTH_ROUTES: [&str; 2] = ["/v1/agent/service/", "/v1/agent/check/"];
 /// A request's body counts so many times, for what is parsed and written from it.
 const REQUEST_COPIES: usize = 8;
 /// Requests with a body up to this size never wait. That includes the report of a check.
@@ -45,9 +44,16 @@ const STALL_CHECK_PERIOD: Duration = Duration::from_millis(500);
 
 pub(crate) struct Budget {
     room: Arc<Semaphore>,
-    for_requests: Semaphore,
+    for_requests: RequestBudget,
+    /// A writer holds its part while it waits for copies, which must delay no change of health.
+    for_health: RequestBudget,
     /// The parts that several answers hold together, by [`Footprint::shared`].
     shared: Mutex<BTreeMap<u64, Weak<OwnedSemaphorePermit>>>,
+}
+
+struct RequestBudget {
+    room: Semaphore,
+    bytes: usize,
 }
 
 /// The memory that an answer keeps. One that is rendered in chunks has this as an extension.
@@ -147,7 +153,8 @@ impl Budget {
     pub(super) fn new() -> Budget {
         Budget {
             room: Arc::new(Semaphore::new(budget_bytes())),
-            for_requests: Semaphore::new(request_budget_bytes()),
+            for_requests: RequestBudget::new(memory::REQUESTS.bytes()),
+            for_health: RequestBudget::new(memory::HEALTH_REQUESTS.bytes()),
             shared: Mutex::default(),
         }
     }
@@ -163,7 +170,9 @@ impl Budget {
         let announced = body.size_hint().upper().unwrap_or(VALUE_BYTES_MAX as u64);
         let mut part = None;
         if announced > FREE_REQUEST_BYTES {
-            part = Box::pin(self.charge_request(announced)).await;
+            let is_health = HEALTH_ROUTES.iter().any(|it| head.uri.path().starts_with(it));
+            let budget = if is_health { &self.for_health } else { &self.for_requests };
+            part = Box::pin(budget.charge(announced)).await;
             if part.is_none() {
                 let why = "other clients are still sending large requests: try again";
                 return ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why).into_response();
@@ -193,14 +202,6 @@ impl Budget {
         repeat.await
     }
 
-    /// A request counts as a third of the budget at most, so that others pass beside a backup.
-    async fn charge_request(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
-        let counted =
-            bytes.saturating_mul(REQUEST_COPIES as u64).min(request_budget_bytes() as u64 / 3);
-        let part = self.for_requests.acquire_many(counted as u32);
-        tokio::time::timeout(ROOM_WAIT, part).await.ok()?.ok()
-    }
-
     /// Takes a part of the budget if there is room now.
     fn try_charge(&self, footprint: Footprint) -> Option<Charge> {
         let take = |bytes: usize| Arc::clone(&self.room).try_acquire_many_owned(bytes as u32).ok();
@@ -219,6 +220,19 @@ impl Budget {
         let room = Arc::clone(&self.room).acquire_many_owned(footprint.counted() as u32);
         let mut own = tokio::time::timeout(ROOM_WAIT, room).await.ok()?.ok()?;
         Some(Charge { _data: Arc::new(own.split(footprint.counted_data())?), own })
+    }
+}
+
+impl RequestBudget {
+    fn new(bytes: usize) -> RequestBudget {
+        RequestBudget { room: Semaphore::new(bytes), bytes }
+    }
+
+    /// A request counts as a third of the budget at most, so that others pass beside a backup.
+    async fn charge(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
+        let counted = bytes.saturating_mul(REQUEST_COPIES as u64).min(self.bytes as u64 / 3);
+        let part = self.room.acquire_many(counted as u32);
+        tokio::time::timeout(ROOM_WAIT, part).await.ok()?.ok()
     }
 }
 
@@ -262,11 +276,7 @@ pub(crate) async fn stalled(mut latest: watch::Receiver<Weak<Charge>>, activity:
 }
 
 fn budget_bytes() -> usize {
-    memory::share(8, BUDGET_BYTES_MAX)
-}
-
-fn request_budget_bytes() -> usize {
-    memory::share(8, REQUEST_BUDGET_BYTES_MAX)
+    memory::ANSWERS.bytes()
 }
 
 fn no_room(is_strong: bool) -> Response {
@@ -311,6 +321,17 @@ mod tests {
         assert!(budget.try_charge(huge(2)).is_none());
         drop(second);
         assert_eq!(budget.room.available_permits(), budget_bytes());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_report_of_a_check_passes_while_writers_hold_their_budget() {
+        let budget = Budget::new();
+        let _all = budget.for_requests.room.try_acquire_many(budget.for_requests.bytes as u32);
+        for (path, expected) in [("/v1/agent/check/update/c", 200), ("/v1/kv/k", 503)] {
+            let (head, body) = Request::put(path).body(vec![0; 9000].into()).unwrap().into_parts();
+            let handle = |_| async { Ok(().into_response()) };
+            assert_eq!(budget.limit(&head, body, handle).await.status(), expected);
+        }
     }
 
     #[tokio::test]

@@ -10,12 +10,11 @@ use axum::body::Bytes;
 use tidings::Members;
 use tidings::watch::{Change, What};
 use tidings_server::api::writers::Writers;
+use tidings_server::memory;
 
 use super::lines::{kind, render, render_snapshot};
 use tidings::watch::{Alarm, Event};
 
-/// Limit of the shared buffer. A watcher that falls further behind gets a new snapshot.
-const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Memory that a line needs in addition to its text.
 const LINE_BYTES: usize = 96;
 
@@ -92,7 +91,7 @@ impl Feed {
                 line.types().for_each(|kind| kept.wake(kind));
                 kept.bytes += line.bytes();
                 kept.lines.push_back(line);
-                while kept.bytes > KEPT_BYTES_MAX {
+                while kept.bytes > memory::WATCH_FEED.bytes() {
                     let Some(line) = kept.lines.pop_front() else { break };
                     kept.bytes -= line.bytes();
                     kept.dropped.extend(line.types().map(|kind| (kind, line.seq)));
@@ -256,8 +255,8 @@ mod tests {
         let mut places = [Cursor { next: 2, restarts: 0 }; 100];
         (2..400).for_each(|seq| add(&feed, &alarm(seq)));
         let kept = feed.kept().lines.len() as u64;
-        assert!(feed.kept().bytes <= KEPT_BYTES_MAX);
-        assert_eq!(kept, (KEPT_BYTES_MAX / REASON_BYTES) as u64);
+        assert!(feed.kept().bytes <= memory::WATCH_FEED.bytes());
+        assert_eq!(kept, (memory::WATCH_FEED.bytes() / REASON_BYTES) as u64);
         for (reader, cursor) in readers.iter().zip(&mut places) {
             assert_eq!(read(&feed, *reader, cursor), Read::Behind);
         }

@@ -38,6 +38,8 @@ const OPEN: [&str; 6] =
 const OPEN_FOLDER: &str = "/ui/";
 /// Pages of other sites may read these, and may link to the dashboard.
 const READ_BY_ANY_SITE: [&str; 6] = ["/", "/ui", OPEN_FOLDER, "/healthz", "/readyz", "/metrics"];
+/// Its keys, its backups and its conflicts.
+const STORE: &str = "/v1/tidings/store";
 pub(crate) const TRANSACTIONS: &str = "/v1/txn";
 /// Its parameter `token` names a write.
 pub(crate) const RECEIPTS: &str = "/v1/tidings/receipt";
@@ -56,6 +58,9 @@ pub struct Guard {
     tokens: Option<Tokens>,
     /// The whole file, which can also have only lines that matter under ACLs.
     file: Option<Tokens>,
+    /// Whether the Redis port has users. Their passwords would be useless if HTTP served the store
+    /// to everybody.
+    guards_store: bool,
 }
 
 impl Guard {
@@ -67,6 +72,7 @@ impl Guard {
             takes_short_names: running.is_dev,
             tokens: file.clone().filter(|file| file.guards(running)),
             file,
+            guards_store: loaded.settings.redis_users.is_some(),
         })
     }
 
@@ -128,7 +134,12 @@ impl Guard {
             });
         // Otherwise another member could open an agent that its own file guards, by announcing `allow`.
         let needs_token = is_anonymous && self.tokens.is_some() && acl.is_some_and(Acl::follows);
-        let refused = if is_unguarded {
+        let is_for_all = is_unguarded || is_anonymous && acl.is_some_and(Acl::allows_by_default);
+        let refused = if is_for_all && self.guards_store && path.starts_with(STORE) {
+            "the store needs a token, because its Redis port has passwords: send an ACL token or \
+             one from the file of --http-tokens, which commands take from TIDINGS_TOKEN"
+                .to_owned()
+        } else if is_unguarded {
             let Some(name) = proxy_header(headers) else { return Ok(()) };
             format!(
                 "a request with the header {name} came through a proxy and needs a token: \
@@ -348,6 +359,7 @@ mod tests {
             takes_short_names: false,
             tokens: tokens.map(|text| Tokens::parse(text).unwrap()),
             file: None,
+            guards_store: false,
         }
     }
 

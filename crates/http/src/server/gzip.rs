@@ -1,14 +1,16 @@
 //! Compresses long answers for clients that accept it.
 
 use std::io::Write;
+use std::sync::LazyLock;
 
-use axum::body::{Body, Bytes, to_bytes};
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use tidings_server::memory;
 use tokio::sync::Semaphore;
 
 use super::ApiError;
@@ -17,13 +19,17 @@ use super::work::{self, Meter};
 /// Shorter answers are sent as they are: they fit one packet anyway.
 const BYTES_MIN: usize = 1024;
 /// The bytes that may wait for a thread. Further answers go as they are, and so count in the budget.
-static WAITING_ROOM: Semaphore = Semaphore::const_new(64 << 20);
+static WAITING_ROOM: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(memory::ANSWERS.bytes()));
 
 pub(crate) async fn compress(request: Request, next: Next) -> Response {
     let accepted = accepts(request.headers());
     let (mut head, body) = next.run(request).await.into_parts();
     head.headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
-    // The answers here are complete in memory, so this neither waits nor copies.
+    if body.size_hint().exact().is_none() {
+        // It is rendered in chunks, because the whole might not fit.
+        return Response::from_parts(head, body);
+    }
     let body = match to_bytes(body, usize::MAX).await {
         Ok(body) => body,
         Err(error) => {

@@ -18,7 +18,7 @@ const WEIGHT_MAX: usize = 8 << 20;
 /// The same goes for further forms of one list.
 const FORMS_MAX: usize = 8;
 /// And for all lists while their bodies take so many bytes.
-static ROOM: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(memory::share(32, 32 << 20)));
+static ROOM: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(memory::RENDERINGS.bytes()));
 
 /// All that a body depends on besides its list.
 #[derive(PartialEq)]

@@ -67,7 +67,8 @@ pub(crate) async fn serve(
     let max = CONNECTIONS_MAX.min(files_max);
     let mut connections = Connections::new("http", max);
     let long_heads = Arc::new(Semaphore::new(LONG_HEADS_MAX));
-    let long_buffers = Arc::new(Semaphore::new(memory::share(16 * HEAD_BYTES_MAX, max)));
+    let long_buffers =
+        Arc::new(Semaphore::new(max.min(memory::LONG_BUFFERS.bytes() / HEAD_BYTES_MAX)));
     loop {
         let accepted = listeners.accept(&mut connections).await;
         let (pipeline, long_heads) = (Arc::clone(&pipeline), Arc::clone(&long_heads));

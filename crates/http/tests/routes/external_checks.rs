@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 use tidings::services::Health;
 use tidings::signatures::{Authority, Role, Terms};
-use tidings_server::checks::external::Attempt;
+use tidings_server::checks::external::{Attempt, NoResult};
 use tidings_sweep::{seeds, sized};
 
 use crate::support::shared::catalog::{get, put};
@@ -20,6 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// One interval, the timeout and a second.
 const PROMISED: Duration = Duration::from_secs(4);
+const SLOTS: usize = 8;
 
 #[test]
 fn a_database_is_in_lookups_exactly_while_it_lives_whatever_befalls_one_checker() {
@@ -283,6 +284,88 @@ fn an_agent_reports_the_results_that_it_has_no_room_for() {
     assert!(is_offered(&agents[0]));
 }
 
+#[test]
+fn checkers_without_root_certificates_abstain_and_say_so() {
+    let database = Database::default();
+    database.state().lacking.extend(["a", "b", "c"].map(str::to_owned));
+    let agents = database.cluster(&["a", "b", "c"]);
+    put(&agents[0], "catalog/register", &registration("db-host", "passing"));
+    expect(&agents[1], "warning", "external_checker_abstains", "no root certificates");
+    assert_stays(&agents, true, 2 * PROMISED);
+
+    database.state().is_dead = true;
+    database.state().lacking.retain(|name| name == "a");
+    eventually("the others decide", || agents.iter().all(|it| !is_offered(it)).then_some(()));
+
+    // A refusal would bring the registered status back.
+    database.state().lacking.extend(["b", "c"].map(str::to_owned));
+    assert_stays(&agents, false, 2 * PROMISED);
+
+    database.state().lacking.retain(|name| name != "c");
+    for is_dead in [false, true] {
+        database.state().is_dead = is_dead;
+        eventually("one decides", || {
+            agents.iter().all(|it| is_offered(it) != is_dead).then_some(())
+        });
+    }
+}
+
+#[test]
+fn targets_that_hang_neither_hide_a_healthy_one_nor_delay_its_failure() {
+    let database = Database::default();
+    let agents = database.cluster(&["a"]);
+    put(&agents[0], "catalog/register", &registration("db-host", "critical"));
+    eventually("it passes", || is_offered(&agents[0]).then_some(()));
+    for number in 0..5 * SLOTS {
+        let check =
+            json!({ "Name": "c", "Definition": { "TCP": "hangs.test:1", "Interval": "1s" } });
+        let node = json!({ "Node": format!("n{number}"), "Address": "hangs.test",
+                           "NodeMeta": { "external-node": "true" }, "Check": check });
+        put(&agents[0], "catalog/register", &node);
+    }
+    assert_stays(&agents, true, 20 * SECOND);
+    expect(&agents[0], "warning", "external_checker_abstains", "only 8 probes at once");
+
+    database.state().is_dead = true;
+    sleep(PROMISED);
+    assert!(!is_offered(&agents[0]));
+}
+
+#[test]
+fn the_last_status_survives_a_restart_while_no_checker_reports() {
+    for (registered, is_dead) in [("passing", true), ("critical", false)] {
+        let (database, dir) = (Database::default(), tempfile::tempdir().unwrap());
+        let flags = ["--data-dir", dir.path().to_str().unwrap()];
+        let mut agent = database.attach(Agent::start(registered, &flags));
+        database.state().is_dead = is_dead;
+        put(&agent, "catalog/register", &registration("db-host", registered));
+        sleep(2 * PROMISED);
+        agent.kill();
+
+        let agent = Agent::start(registered, &flags);
+        agent.wait_until_ready();
+        assert_stays(&[agent], !is_dead, PROMISED);
+    }
+}
+
+#[test]
+fn a_mistyped_definition_is_refused_and_a_stored_one_is_shown_with_the_right_types() {
+    use tidings::services::{Check, ExternalNode, Registration};
+
+    let agent = Agent::start("a", &[]);
+    let mut body = registration("db-host", "passing");
+    let definition = json!({ "Header": { "K": "v" }, "Interval": "10", "Timeout": null });
+    body["Check"]["Definition"] = definition.clone();
+    let answer = agent.put("/v1/catalog/register", body.to_string().as_bytes());
+    assert!(answer.status == 400 && answer.text().contains("Header.K"), "{}", answer.text());
+
+    let check = Check { definition: definition.to_string(), ..Check::new("c") };
+    let stored = Registration::new(ExternalNode::new("db-host", "db.test")).check(None, check);
+    block_on(agent.app().node.services().external().register(stored)).unwrap();
+    let shown = &get(&agent, "health/node/db-host")[0]["Definition"];
+    assert_eq!(*shown, json!({ "Header": { "K": ["v"] } }));
+}
+
 /// What the probes of all agents find.
 #[derive(Clone, Default)]
 struct Database(Arc<Mutex<State>>);
@@ -296,6 +379,8 @@ struct State {
     is_refused: bool,
     /// The agents behind a firewall, whose probes fail at once.
     walled: BTreeSet<String>,
+    /// The agents without root certificates.
+    lacking: BTreeSet<String>,
     probers: BTreeSet<String>,
 }
 
@@ -315,18 +400,27 @@ impl Database {
     fn attach(&self, agent: Agent) -> Agent {
         let (database, app) = (self.clone(), agent.app());
         let name = app.node.name().to_owned();
-        let run = Arc::clone(&app.checker).run(move |_| database.clone().probe(name.clone()));
+        let probe = move |check| {
+            database.clone().probe(name.clone(), format!("{check:?}").contains("hangs.test"))
+        };
+        let run = Arc::clone(&app.checker).run(SLOTS, probe);
         block_on(async { drop(tokio::spawn(run)) });
         agent.wait_until_ready();
         agent
     }
 
-    async fn probe(self, from: String) -> Attempt {
+    async fn probe(self, from: String, hangs: bool) -> Attempt {
         let (millis, attempt) = {
             let mut state = self.state();
             state.probers.insert(from.clone());
             match &*state {
-                State { is_refused: true, .. } => (0, Err("a loopback address".to_owned())),
+                State { is_refused: true, .. } => {
+                    (0, Err(NoResult::Refused("loopback".to_owned())))
+                }
+                State { lacking, .. } if lacking.contains(&from) => {
+                    (0, Err(NoResult::Shortage("no root certificates".to_owned())))
+                }
+                _ if hangs => (10_000, Ok((Health::Critical, "late"))),
                 State { walled, .. } if walled.contains(&from) => {
                     (0, Ok((Health::Critical, "no route")))
                 }

@@ -9,6 +9,8 @@ pub mod operation;
 pub mod policy;
 pub mod rng;
 pub mod session;
+#[doc(hidden)]
+pub mod shares;
 pub mod shell;
 pub mod slots;
 pub mod time;

@@ -16,11 +16,12 @@ use super::event_parts::{EventPart, PART_BYTES_MAX};
 use crate::base::clocks::Hlc;
 use crate::base::hash::{Fingerprint, HashKey, domain};
 use crate::base::id::NodeId;
+use crate::base::shares;
 use crate::base::time::Time;
 use crate::limits::{
-    EVENT_NAME_BYTES_MAX, EVENT_ORIGINS_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_BYTES_MAX,
-    EVENTS_KEPT_MAX, EVENTS_WAITING_MAX, NAME_BYTES_MAX, REMOVED_EVENT_ORIGINS_MAX,
-    SMALL_EVENT_BYTES_MAX, WINDOW_BYTES_PER_EVENT,
+    EVENT_NAME_BYTES_MAX, EVENT_ORIGINS_MAX, EVENT_PAYLOAD_BYTES_MAX, EVENTS_KEPT_MAX,
+    EVENTS_WAITING_MAX, NAME_BYTES_MAX, REMOVED_EVENT_ORIGINS_MAX, SMALL_EVENT_BYTES_MAX,
+    WINDOW_BYTES_PER_EVENT,
 };
 use crate::wire::codec::{
     DecodeError, Decoded, Reader, put_bytes, put_id, put_u32, put_u64, put_varint,
@@ -489,7 +490,8 @@ impl EventLog {
     /// Frees a quarter of the limits if the windows exceed one together. The oldest go, which
     /// nearly all members have. Equal shares would cut a busy sender's window below its lead.
     fn make_room(&mut self) {
-        if self.kept.events <= EVENTS_KEPT_MAX && self.kept.bytes <= EVENTS_KEPT_BYTES_MAX {
+        let bytes_max = shares::EVENTS.bytes();
+        if self.kept.events <= EVENTS_KEPT_MAX && self.kept.bytes <= bytes_max {
             return;
         }
 
@@ -497,9 +499,7 @@ impl EventLog {
         let firsts = self.origins.iter().filter_map(|(&id, origin)| first_of(id, origin));
         let mut oldest = BinaryHeap::from_iter(firsts);
 
-        while self.kept.events > EVENTS_KEPT_MAX / 4 * 3
-            || self.kept.bytes > EVENTS_KEPT_BYTES_MAX / 4 * 3
-        {
+        while self.kept.events > EVENTS_KEPT_MAX / 4 * 3 || self.kept.bytes > bytes_max / 4 * 3 {
             let Reverse((_, id)) = oldest.pop().expect("some window has events");
             let origin = self.origins.get_mut(&id).expect("it was listed above");
             origin.drop_oldest(&mut self.kept);
@@ -603,7 +603,7 @@ mod tests {
             }
 
             assert!(log.find(origin, 130).is_some() && log.find(origin, 2).is_none());
-            assert!(log.kept_bytes() <= EVENTS_KEPT_BYTES_MAX);
+            assert!(log.kept_bytes() <= shares::EVENTS.bytes());
         }
 
         log.expire(Time::from_secs(1000));

@@ -4,7 +4,7 @@
 //! would refuse different entries.
 
 use super::entry::{Entry, Range};
-use crate::base::policy::{EXTERNALS, SERVICES};
+use crate::base::policy::{ACL, EXTERNALS, SERVICES};
 use crate::limits::TOMBSTONE_OVERHEAD_BYTES;
 use crate::wire::codec::{Decoded, Reader};
 
@@ -45,9 +45,10 @@ impl MemoryBudget {
     }
 
     /// Peers get a little more. Otherwise members that fill up together would refuse each other's
-    /// last writes.
+    /// last writes. What the buffers of slow clients take for a while does not count against peers.
     pub(super) fn for_peers(self) -> usize {
-        self.for_clients() + self.process.limit / 32
+        let ProcessMemory { limit, reserved, .. } = self.process;
+        self.for_clients().max((limit / 5 * 2).saturating_sub(reserved)) + limit / 32
     }
 
     /// For a keyspace with room of its own, while all other entries take `others`.
@@ -108,7 +109,7 @@ fn of_tags(record: &[u8]) -> usize {
     read(Reader::new(record)).unwrap_or(0)
 }
 
-/// What the catalog keeps for an entry, beyond the overhead of every entry.
+/// What the catalog or the ACLs keep for an entry, beyond the overhead of every entry.
 pub(crate) fn in_catalog(keyspace: &str, key: &[u8], value: Option<&[u8]>) -> usize {
     match (keyspace, value) {
         (SERVICES, Some(record)) => INSTANCE_BYTES + of_tags(record),
@@ -116,10 +117,17 @@ pub(crate) fn in_catalog(keyspace: &str, key: &[u8], value: Option<&[u8]>) -> us
         (EXTERNALS, Some(value)) => {
             let part = key.split(|byte| *byte == b'\t').nth(1).unwrap_or_default();
             let tags = if part.starts_with(b"s") { of_tags(value) } else { 0 };
-            INSTANCE_BYTES + value.len() + tags
+            INSTANCE_BYTES + 2 * value.len() + tags
         }
+        (ACL, Some(record)) if !is_acl_delete(keyspace, key) => ACL_COPIES * record.len(),
         _ => 0,
     }
+}
+
+/// Such an entry replaces a larger record. A node takes it at any limit, or a full node would go on
+/// accepting a deleted token.
+pub(crate) fn is_acl_delete(keyspace: &str, key: &[u8]) -> bool {
+    keyspace == ACL && key.starts_with(b"deleted/")
 }
 
 /// What an entry of `bytes`, with `listed` more in the catalog, adds to the live entry `before`.
@@ -158,5 +166,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 640;
 const SHOWN_OVERHEAD_BYTES: usize = 256;
 /// An instance in the catalog, if no other one has the name of its service.
 const INSTANCE_BYTES: usize = 768;
+/// The decoded form of a policy or a token, and the rights that follow from it.
+const ACL_COPIES: usize = 8;
 /// The allocation of a tag, its place in the catalog, and its place in an answer.
 const TAG_OVERHEAD_BYTES: usize = 128;

@@ -316,7 +316,7 @@ impl Store {
 
     /// What the live entries gain if this one replaces the present one of its key.
     fn growth(&self, entry: &Entry) -> Growth {
-        if entry.is_tombstone() {
+        if entry.is_tombstone() || memory::is_acl_delete(&entry.keyspace, &entry.key) {
             return Growth::default();
         }
 

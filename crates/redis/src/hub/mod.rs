@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tidings::Node;
 use tidings::relay::{Answer, Answers, Kind, Order, Relay, Request, Setup};
+use tidings_server::memory;
 use tidings_store::Bytes;
 use tidings_store::access::Login;
 use tokio::sync::mpsc;
@@ -58,7 +59,8 @@ impl Hub {
             }),
         };
         let relay = node.open_relay(setup).await?;
-        let (budget, disconnected, idle) = Default::default();
+        let (disconnected, idle) = Default::default();
+        let budget = Budget::new(memory::INBOXES);
         let hub = Arc::new(Hub { relay, channels, budget, disconnected, idle });
         store.runtime().spawn(serving::accept(Arc::clone(&hub), gate, delegated));
         Ok(hub)

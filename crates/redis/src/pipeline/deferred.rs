@@ -11,6 +11,7 @@ use crate::errors::{self, Outcome};
 use crate::gathering::Gathered;
 use crate::identity::AuditedWrite;
 use crate::jobs::Ended;
+use crate::locking::WriteTurn;
 use crate::pubsub::Verb;
 use crate::replies::Replies;
 use crate::several;
@@ -76,12 +77,25 @@ impl Pipeline {
 
     async fn defer_steps(&mut self, run: Run, arguments: &[Bytes]) -> Outcome {
         let (steps, answer) = several::plan(run, arguments)?;
-        let keys = steps.iter().map(|(key, _)| key.clone()).collect();
-        let mut first = self.note(Awaited::Steps(Box::new(Gathered::new(answer, &steps)), keys));
+        let keys = Vec::from_iter(steps.iter().map(|(key, _)| key.clone()));
+        let turn = self.take_turn(&keys).await?; // only writes have several slots here
+
+        let gathered = Box::new(Gathered::new(answer, &steps));
+        let mut first = self.note(Awaited::Steps(gathered, keys, turn));
         while !self.window.start_together(&self.session, &steps, |_| first.take()) {
             self.finish_oldest().await;
         }
         Ok(())
+    }
+
+    async fn take_turn(&mut self, keys: &[Bytes]) -> Outcome<WriteTurn> {
+        let mut turn = WriteTurn::of(&self.session, keys.iter());
+        let Pipeline { output, replies, window, session, .. } = self;
+        if !output.beside(replies, window.beside(session, turn.try_begin())).await {
+            self.finish().await;
+            self.output.beside(&mut self.replies, turn.begin()).await?;
+        }
+        Ok(turn)
     }
 
     /// `first` is the result of the first key. The others follow it in the window.
@@ -89,6 +103,7 @@ impl Pipeline {
         &mut self,
         gathered: Gathered,
         keys: Vec<Bytes>,
+        turn: WriteTurn,
         first: Outcome<Yield>,
     ) -> Outcome {
         let budget = self.session.server.budget.clone();
@@ -97,7 +112,9 @@ impl Pipeline {
             let (_, result) = self.next_result().await.expect("a command enters the window whole");
             gathered = gathered.with(key, result, &budget).await;
         }
-        gathered.end()?.reply(&budget, &mut self.replies).await
+        let answer = gathered.end()?;
+        turn.end().await?;
+        answer.reply(&budget, &mut self.replies).await
     }
 
     async fn defer_script(&mut self, spec: &'static Spec, arguments: &[Bytes]) -> Outcome {
@@ -146,6 +163,7 @@ impl Pipeline {
             .end_single(&mut self.session, slot, ended.await.map_err(|_| errors::STOPPED)?, audited)
             .await?;
         if name == "exec" {
+            self.flight.commands += tickets.len();
             self.replies.array(tickets.len());
         }
 

@@ -16,11 +16,13 @@ use tokio::time::Instant;
 
 use self::deferred::Deferred;
 use self::multi::{Multi, State};
+use super::abandonment::PATIENCE;
 use super::arguments::{integer, keyword};
 use super::errors::{self, Failure, Outcome, plain};
 use super::gathering::{self, Gathered};
 use super::group::is_plain;
 use super::keys::{self, Call};
+use super::locking::WriteTurn;
 use super::output::Output;
 use super::queues::Queues;
 use super::refusals::Refusal;
@@ -36,6 +38,7 @@ pub(super) struct Pipeline {
     pub(super) session: Session,
     pub(super) replies: Replies,
     pub(super) output: Output,
+    pub(super) flight: Flight,
     /// The present command, until it has its reply or a place in the window.
     running: Option<Begun>,
     window: Window<Note>,
@@ -46,13 +49,22 @@ pub(super) struct Pipeline {
     traffic: Arc<CommandTraffic>,
 }
 
+/// What the client has sent since it last had all its replies.
+#[derive(Default)]
+pub(super) struct Flight {
+    /// A transaction counts as one, until its commands have run.
+    commands: usize,
+    /// Whether further input has arrived.
+    pub(super) has_more: bool,
+}
+
 /// Only the first operation of a command has one.
 type Note = Option<(Begun, Awaited)>;
 
 enum Awaited {
     Operation(Shape),
     /// With the key of each step.
-    Steps(Box<Gathered>, Vec<Bytes>),
+    Steps(Box<Gathered>, Vec<Bytes>, WriteTurn),
     /// The command runs when its turn has come, with these arguments.
     Turn(Vec<Bytes>),
     Job(Box<Deferred>),
@@ -69,6 +81,7 @@ impl Pipeline {
         Pipeline {
             session,
             replies,
+            flight: Flight::default(),
             running: None,
             window,
             held: Replies::default(),
@@ -83,6 +96,10 @@ impl Pipeline {
     pub(super) async fn run(&mut self, words: &[Bytes]) {
         let spec = table::find(&words[0]);
         self.traffic.count(spec);
+        self.flight.commands += usize::from(self.multi.state == State::Outside);
+        if let Err(why) = self.session.abandonment.check() {
+            return self.refuse_as(spec.map_or("request", |spec| spec.name), &why).await;
+        }
         self.running = spec.map(Begun::now);
 
         let outcome = match (pubsub::intercept(&mut self.session, words, &mut self.replies), spec) {
@@ -112,6 +129,9 @@ impl Pipeline {
     }
 
     fn write_error(&mut self, name: &'static str, why: &Failure) {
+        let is_alone = self.flight.commands <= 1 && !self.flight.has_more;
+        let why =
+            if is_alone && !why.may_have_written() { why } else { &why.clone().among_others() };
         if let Some(command) = refusals::of_limit(name, why) {
             self.session.note_refusal(command);
         }
@@ -145,8 +165,8 @@ impl Pipeline {
         let name = begun.spec.name;
         let written = match awaited {
             Awaited::Operation(shape) => self.write_result(shape, result).await,
-            Awaited::Steps(gathered, keys) => {
-                Box::pin(self.write_steps(*gathered, keys, result)).await
+            Awaited::Steps(gathered, keys, turn) => {
+                Box::pin(self.write_steps(*gathered, keys, turn, result)).await
             }
             Awaited::Turn(arguments) => match self.session.abandonment.check() {
                 Ok(()) => Box::pin(self.run_alone(begun.spec, &arguments)).await,
@@ -249,7 +269,12 @@ impl Pipeline {
                 self.output.flush(&mut self.replies).await;
             }
             self.session.abandonment.check()?;
-            return self.run_alone(spec, arguments).await;
+            let began = turns::step_began();
+            self.run_alone(spec, arguments).await?;
+            if self.flight.has_more && began.elapsed() >= PATIENCE {
+                Box::pin(self.output.test_reader(&mut self.replies)).await;
+            }
+            return Ok(());
         };
         if !is_plain(&action) {
             let mut options = arguments.iter().skip(2).filter(|_| spec.takes(arguments.len() + 2));

@@ -74,7 +74,7 @@ impl Multi {
 
     fn hold(&mut self, session: &Session, words: &[Bytes]) -> Outcome {
         let budget = &session.server.budget;
-        let most = if budget.is_spent() { FREE_BYTES } else { QUEUED_BYTES_MAX };
+        let most = if budget.is_spent() { FREE_BYTES } else { budget.cap(QUEUED_BYTES_MAX) };
         self.bytes += WORD_BYTES + words.iter().map(|it| it.len() + WORD_BYTES).sum::<usize>();
         if self.bytes > most {
             let what = format!("the transaction has more than {most} bytes: divide it");
@@ -199,10 +199,11 @@ impl Pipeline {
     }
 
     pub(super) fn check_reply_size(&self) -> Outcome {
-        if self.replies.unsent().len() <= REPLY_BYTES_MAX {
+        let most = self.session.server.budget.cap(REPLY_BYTES_MAX);
+        if self.replies.unsent().len() <= most {
             return Ok(());
         }
-        let limit = over_limit(format!("expected at most {REPLY_BYTES_MAX} bytes"));
+        let limit = over_limit(format!("expected at most {most} bytes"));
         Err(limit.after_part("the replies are too long"))
     }
 
@@ -252,6 +253,7 @@ impl Pipeline {
             self.replies.no_array();
             return Ok(());
         };
+        self.flight.commands += multi.queued.len();
         self.replies.array(multi.queued.len());
         for (spec, arguments) in &multi.queued {
             crate::turns::yield_if_due().await;

@@ -6,7 +6,9 @@ use std::io::Write;
 
 use mlua::{Error, Lua, LuaString, Table, Value};
 
-use super::sandbox::{Fuel, MEMORY, MEMORY_BYTES_MAX};
+use tidings_server::memory;
+
+use super::sandbox::{Fuel, MEMORY};
 
 const DEPTH_MAX: usize = 1000;
 
@@ -150,7 +152,7 @@ impl Encoder<'_> {
     }
 
     fn check_limits(&self) -> mlua::Result<()> {
-        if self.text.len() > MEMORY_BYTES_MAX {
+        if self.text.len() > memory::SCRIPT.bytes() {
             return Err(self.fuel.end(MEMORY));
         }
         self.fuel.spend(1)

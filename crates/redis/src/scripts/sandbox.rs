@@ -10,15 +10,18 @@ use mlua::{
     Error, Function, HookTriggers, Lua, LuaOptions, LuaString, Result, StdLib, Table, Value,
     VmState,
 };
+use tidings_server::memory;
 use tidings_store::Bytes;
 
 use super::{encoding, json, patterns};
 use crate::errors::{Cause, Code, Failure, Outcome, over_limit, shown};
 use crate::texts;
 
+/// What may follow `#!lua`.
+const SHEBANG_WORDS: [&str; 6] =
+    ["flags", "no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 /// A script that reaches one of these three ends, and has no effect.
 const INSTRUCTIONS_MAX: usize = 20_000_000;
-pub(super) const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// One instruction can copy megabytes, so their number alone does not limit the time.
 const TIME_MAX: Duration = Duration::from_secs(5);
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
@@ -93,7 +96,7 @@ impl Sandbox {
 
     fn with_prelude() -> Result<Sandbox> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
-        lua.set_memory_limit(MEMORY_BYTES_MAX)?;
+        lua.set_memory_limit(memory::SCRIPT.bytes())?;
         let began = Cell::new(Instant::now());
         let fuel = Rc::new(Fuel {
             spent: Cell::new(0),
@@ -130,6 +133,13 @@ impl Sandbox {
             return Err(Code::Err
                 .because(format!("the first line '{}': expected #!lua", shown(line.as_bytes()))));
         }
+        let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+        // A misspelt `no-writes` would let the script write.
+        if let Some(word) = words.iter().find(|word| !SHEBANG_WORDS.contains(word)) {
+            let word = shown(word.as_bytes());
+            return Err(Code::Err.because(format!("Unexpected flag in script shebang: {word}")));
+        }
+
         // The parser of Lua 5.1 does not protect the name of a chunk from the collector.
         self.lua.gc_stop();
         let chunk = self.lua.load(body).set_name("@user_script").set_mode(ChunkMode::Text);
@@ -140,7 +150,7 @@ impl Sandbox {
             error => self.failure(&error),
         })?;
         self.lua.gc_restart();
-        Ok((script, words.any(|word| word == "no-writes")))
+        Ok((script, words.contains(&"no-writes")))
     }
 
     /// The inner error is one of the script. The outer one is a limit.
@@ -156,7 +166,7 @@ impl Sandbox {
         fuel.spent.set(0);
         fuel.began.set(Instant::now());
         // Lua 5.1 does not collect when it lacks memory, so earlier garbage would count otherwise.
-        lua.set_memory_limit(lua.used_memory() + MEMORY_BYTES_MAX)?;
+        lua.set_memory_limit(lua.used_memory() + memory::SCRIPT.bytes())?;
 
         for (name, words) in [("KEYS", keys), ("ARGV", arguments)] {
             let table = lua.create_table_with_capacity(words.len(), 0)?;

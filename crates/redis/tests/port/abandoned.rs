@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Agent, Client, cluster, lone_store, sleep};
+use crate::support::{Agent, Client, Instant, cluster, lone_store, pause, sleep};
 
 const KEYS: usize = 200;
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -97,6 +97,62 @@ fn a_client_that_waits_through_a_stall_gets_all_replies() {
 
         (1..=commands).for_each(|count| assert_eq!(client.reply(), format!(":{count}")));
         assert_eq!(client.reply(), commands.to_string());
+    }
+}
+
+#[test]
+fn each_command_that_is_dropped_gets_an_error() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    client.wait_for("DEL n", ":0");
+
+    agent.network().stall_disk("a");
+    client.send(lines(KEYS, |_| "INCR n".to_owned()));
+    client.close_sending_side();
+    sleep(TIMEOUT);
+    agent.network().repair_disk("a");
+
+    let replies = Vec::from_iter((0..KEYS).map(|_| client.reply()));
+    let ran = replies.iter().take_while(|reply| reply.starts_with(':')).count();
+    assert!(ran < KEYS && replies[ran..].iter().all(|it| it.starts_with("-ERR not run")));
+    agent.connect().check(&format!("GET n -> {ran}"));
+}
+
+#[test]
+fn a_pipeline_that_has_timed_out_during_a_pause_of_the_agent_does_not_run() {
+    let agent = lone_store(&[]);
+    let (mut impatient, patient) = (agent.connect(), &mut agent.connect());
+    impatient.wait_for("SET k first", "+OK");
+
+    impatient.send(lines(150, |number| format!("SET k{number} old")) + "SET k old\r\n");
+    patient.send("SET k new\r\n");
+    drop(impatient);
+    pause(TIMEOUT * 3 / 2);
+
+    assert_eq!(patient.reply(), "+OK");
+    sleep(TIMEOUT);
+    patient.check("MGET k k0 -> *[new $-1]");
+}
+
+#[test]
+fn the_command_after_a_long_flush_runs_unless_its_client_has_gone() {
+    let [.., agent] = &cluster();
+    let hop = Duration::from_millis(30);
+    for (has_gone, expected) in [(false, "1"), (true, "$-1")] {
+        let mut client = agent.connect();
+        agent.network().set_delay(hop..=hop);
+        client.send("FLUSHDB\r\nSET seed 1\r\n");
+        client.close_sending_side();
+
+        let began = Instant::now();
+        if has_gone {
+            drop(client);
+        } else {
+            assert_eq!([client.reply(), client.reply()], ["+OK"; 2]);
+            assert!(began.elapsed() > TIMEOUT, "{:?}", began.elapsed());
+        }
+        sleep(TIMEOUT * 20);
+        agent.connect().check(&format!("GET seed -> {expected}"));
     }
 }
 

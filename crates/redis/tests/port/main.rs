@@ -6,6 +6,7 @@ mod client;
 mod flush;
 mod keys;
 mod large;
+mod mixtures;
 mod order;
 mod outages;
 mod pipelines;

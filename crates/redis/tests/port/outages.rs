@@ -80,3 +80,33 @@ fn a_command_that_has_had_a_part_of_its_effect_is_uncertain() {
     client.exec(&format!("SET {here} 2; SET {lost} 2"), "-UNCERTAIN only 1 of 2 slots");
     assert_eq!(client.ask(&format!("GET {here}")), "2");
 }
+
+/// go-redis repeats a whole pipeline if its first reply begins with one of these words.
+#[test]
+fn no_error_in_a_pipeline_makes_a_client_repeat_the_commands_that_have_run() {
+    let [a, _b, _c, _outsider] = cluster();
+    a.commit(Change::new().copies(1));
+    eventually("one copy", || a.node.ring().current()?.step().is_none().then_some(()));
+    let [here, lost] = ["a", "c"].map(|owner| {
+        let mut keys = (0..100).map(|n| format!("k{n}"));
+        keys.find(|key| a.node.ring().owners(key).unwrap() == [owner]).unwrap()
+    });
+    a.network().crash("c");
+    sleep(Duration::from_secs(20));
+
+    let client = &mut a.connect();
+    client.send(format!("INCR {lost}\r\nINCR {here}\r\n"));
+    let refusal = client.reply();
+    assert!(refusal.starts_with("-UNAVAILABLE no quorum"), "{refusal}");
+    assert_eq!(client.reply(), ":1");
+
+    // The rest of a long pipeline may still be on its way.
+    client.send(format!("INCR {lost}\r\nINC"));
+    assert!(client.reply().starts_with("-UNAVAILABLE"));
+    client.send(format!("R {here}\r\n"));
+    assert_eq!(client.reply(), ":2");
+
+    client.send(format!("MULTI\r\nINCR {lost}\r\nEXEC\r\n"));
+    let [_, _, alone] = [(); 3].map(|()| client.reply());
+    assert!(alone.starts_with("-NOREPLICAS"), "{alone}");
+}

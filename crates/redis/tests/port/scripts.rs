@@ -283,3 +283,14 @@ fn json_is_encoded_as_in_redis_and_within_the_limits() {
         local t = ('a'):rep(2^20) for i = 1, 40 do t = {t, t} end return pcall(cjson.encode, t) -> -ERR the script exceeds"#,
     );
 }
+
+#[test]
+fn a_script_with_an_unknown_flag_does_not_run() {
+    let agent = lone_store(&[]);
+    let client = &mut agent.connect();
+    let call = |flags| format!("EVAL \"#!lua flags={flags}\\nreturn redis.call('incr', 'n')\" 0");
+    client.expect(&[
+        (&call("no-write"), "-ERR Unexpected flag in script shebang: no-write"),
+        (&call("allow-oom,allow-stale"), ":1"),
+    ]);
+}

@@ -9,6 +9,7 @@ use std::io::{self, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tempfile::NamedTempFile;
 use tidings::Node;
@@ -17,6 +18,7 @@ use tidings::testing::Network;
 use tidings::watch::{Event, What};
 use tidings_redis::{Arrival, Gate, Logins, Service, Setup};
 use tidings_server::audit::Audit;
+use tidings_server::key_locks::Coordinator;
 use tidings_server::tls::Stream;
 use tidings_server::traffic::ClientTraffic;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -62,6 +64,11 @@ pub(crate) fn cluster_with(flags: &[&str]) -> [Agent; 4] {
     [a, b, c, outsider]
 }
 
+/// The time jumps, as it does for a process that is stopped.
+pub(crate) fn pause(time: Duration) {
+    block_on(tokio::time::advance(time));
+}
+
 pub(crate) fn path(file: &NamedTempFile) -> &str {
     file.path().to_str().unwrap()
 }
@@ -82,6 +89,15 @@ impl Agent {
 
         let node = wait(loaded.configure(world.network.node(name)).start()).unwrap();
         let service = wait(Service::start(node.clone(), setup)).unwrap();
+
+        // In the agent, the HTTP port does this.
+        let (mut questions, coordinator) =
+            (node.questions().unwrap(), Arc::<Coordinator>::default());
+        world.runtime.spawn(async move {
+            while let Some(question) = questions.recv().await {
+                coordinator.answer(question);
+            }
+        });
         Agent { node, traffic, service, connections: Cell::new(0), world }
     }
 

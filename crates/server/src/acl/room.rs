@@ -71,7 +71,8 @@ impl Acl {
 
 /// Records and bytes beyond which only deletes are accepted. A signed document has room for those.
 pub(super) fn limits(is_signed: bool) -> (usize, usize) {
-    if is_signed { (45_000, 12 << 20) } else { (1_000_000, 256 << 20) }
+    let bytes = crate::memory::ACL_RECORDS.bytes();
+    if is_signed { (45_000, bytes.min(12 << 20)) } else { (1_000_000, bytes) }
 }
 
 const SMALL_RECORD_BYTES: usize = 1024;

@@ -206,7 +206,7 @@ impl Acl {
                 return Err(AclError::Unavailable(format!(
                     "the keyspace {KEYSPACE} is full: expected at most {records_max} records, \
                      deleted ones included, and {bytes_max} bytes; `tidings acl prune` forgets \
-                     old deletes"
+                     old deletes, and a higher memory limit may allow more bytes"
                 )));
             }
         }

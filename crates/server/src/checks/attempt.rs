@@ -7,15 +7,28 @@ use tokio::time::{Instant, timeout};
 
 use super::definition::Tls;
 use super::{CheckDefinition, Probe, grpc, http, script};
-use crate::outbound::{Dialer, Refused, Targets};
+use crate::outbound::{Dialer, Refused, Shortage, Targets};
+
+/// The health and the output of one probe.
+pub type Attempt = Result<(Health, String), NoResult>;
+
+/// Why a probe says nothing about its target.
+#[derive(Debug)]
+pub enum NoResult {
+    /// The definition is invalid, or the target is forbidden.
+    Refused(String),
+    /// This agent lacks root certificates, files or memory.
+    Shortage(String),
+}
 
 impl CheckDefinition {
     /// The health and the output, before any threshold. The check must be periodic. `targets`
     /// applies to each address of a name, and again after each redirect.
-    pub(crate) async fn attempt(&self, targets: Targets) -> Result<(Health, String), Refused> {
+    pub(crate) async fn attempt(&self, targets: Targets) -> Attempt {
         // A probe takes several kilobytes. In a box, it does so only while it runs.
         Box::pin(self.probe(targets)).await.or_else(|error| match Refused::cause_of(&error) {
-            Some(refused) => Err(refused.clone()),
+            Some(refused) => Err(NoResult::Refused(refused.to_string())),
+            None if Shortage::is_cause_of(&error) => Err(NoResult::Shortage(error.to_string())),
             None => Ok((Health::Critical, error.to_string())),
         })
     }

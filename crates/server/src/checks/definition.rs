@@ -156,7 +156,7 @@ impl Definition {
         if let Some(weights) = fields.object("Weights")? {
             let weight = |name| Ok::<u16, String>(weights.number(name)?.unwrap_or(1));
             service.weights = Weights { passing: weight("Passing")?, warning: weight("Warning")? };
-            weights.warn_of_unused("Weights");
+            weights.note_unused("Weights", "");
         }
         let (mut checks, mut ids) = (Vec::new(), BTreeSet::new());
         let all = [fields.objects("Check")?, fields.objects("Checks")?].concat();
@@ -178,12 +178,12 @@ impl Definition {
         checks.reverse();
 
         let records = || checks.iter().map(|check| check.record(Health::Critical));
-        mesh::read(fields, &mut service, |service| admit(service, records()).is_ok());
+        mesh::read(fields, source, &mut service, |service| admit(service, records()).is_ok());
         if service.enable_tag_override && matches!(source, Source::File { .. }) {
             let why = "only this agent can change the tags, so `catalog/register` gets 400";
             fields.warn("EnableTagOverride", &format!("false: {why}"));
         }
-        fields.warn_of_unused("a service");
+        fields.note_unused("this agent", SERVICE_FIELDS);
         if source == Source::Http {
             warn_where_consul_refuses(fields, &service);
         }
@@ -244,9 +244,28 @@ impl CheckDefinition {
         };
         // The other fields of a check that cannot run make no difference.
         if !matches!(check.probe, Probe::Impossible { .. }) {
-            fields.warn_of_unused(&format!("a check of the type {}", check.probe.kind()));
+            let what = format!("a check of the type {}", check.probe.kind());
+            fields.note_unused(&what, CHECK_FIELDS);
         }
         Ok(check)
+    }
+
+    /// Stands in for the check that an unknown field of this service may have been.
+    pub(super) fn for_unknown_field(service: &str) -> CheckDefinition {
+        let why = "its file has a field that is not understood, and no check: see `tidings status`";
+        CheckDefinition {
+            id: format!("_unknown_field:{service}"),
+            name: "Unknown field".to_owned(),
+            notes: why.to_owned(),
+            probe: Probe::Impossible { kind: "", why },
+            interval: INTERVAL_MIN,
+            timeout: Duration::ZERO,
+            initial: None,
+            passing_after: 0,
+            warning_after: 0,
+            critical_after: 0,
+            deregister_after: None,
+        }
     }
 
     /// Whether both are periodic, and run the same probe at the same times.
@@ -334,12 +353,18 @@ fn tagged_addresses(fields: &Fields) -> Result<BTreeMap<String, (String, u16)>, 
     let address = |(tag, fields): (String, Fields)| {
         let port = fields.number("Port")?.unwrap_or(0);
         let address = address::tagged(&tag, &fields)?;
-        fields.warn_of_unused("a tagged address");
+        fields.note_unused("a tagged address", "");
         Ok((tag, (address, port)))
     };
     addresses.members()?.into_iter().map(address).collect()
 }
 
+/// What Consul documents, and this agent does not always read.
+const SERVICE_FIELDS: &str = "Token Locality SocketPath Ports";
+const CHECK_FIELDS: &str = "ID ServiceID Token OutputMaxSize TTL HTTP Method Header Body \
+    DisableRedirects TCP TCPUseTLS GRPC GRPCUseTLS TLSServerName TLSSkipVerify AliasNode \
+    AliasService Args ScriptArgs Script Shell DockerContainerID UDP H2PING H2PingUseTLS OSService \
+    ProxyHTTP ProxyGRPC";
 /// The texts of one check. Longer ones are refused, because other nodes could not read them.
 const TEXT_BYTES_MAX: usize = 16 * 1024 - 16;
 /// As in Consul. Many programs ask for a few seconds, and rely on getting this.
@@ -458,13 +483,15 @@ mod tests {
             (json!({ "Check": { "TTL": "1s", "Interval": "1s" } }), "Check.Interval"),
             (json!({ "Port": 1, "Ports": [{ "Port": 2 }] }), "Ports = "),
             (json!({ "Port": 1, "Ports": [{ "Name": "a" }] }), "Ports[0].Port is missing"),
-            (json!({ "Proxy": 1 }), "Proxy = 1: expected an object"),
-            (json!({ "Proxy": { "Config": "c".repeat(20_000) } }), "Kind, Proxy, Connect"),
+            (json!({ "Locality": { "Zone": "a" } }), "Locality is ignored"),
+            (json!({ "Check": { "TTL": "1s", "OutputMaxSize": 1 } }), "Check.OutputMaxSize is"),
+            (json!({ "Proxy": { "Mode": "c".repeat(20_000) } }), "Kind, Proxy, Connect"),
         ] {
             let mut document = given;
             document["Name"] = "web".into();
             let fields = Fields::of("", document).unwrap();
             Definition::read(&fields, Source::Http).unwrap().service.check_limits().unwrap();
+            assert_eq!(fields.refuse_flaws(), Ok(()));
             let warnings = fields.warnings();
             assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
         }
@@ -472,9 +499,9 @@ mod tests {
 
     #[test]
     fn a_service_with_deep_fields_is_readable_after_a_restart() {
-        for (levels, is_kept) in [(123, true), (124, false), (125, false)] {
+        for (levels, is_kept) in [(122, true), (123, false), (124, false)] {
             let deep = format!("{}{}", "[".repeat(levels), "]".repeat(levels));
-            let text = format!(r#"{{"Name": "web", "Proxy": {{"Config": {deep}}}}}"#);
+            let text = format!(r#"{{"Name": "web", "Proxy": {{"Config": {{"a": {deep}}}}}}}"#);
             let service = read(&text).unwrap().service;
             assert_eq!(!service.proxy.is_empty(), is_kept, "{levels}");
             let stored = json!({ "services": [StoredService::new(&service, [].iter())] });

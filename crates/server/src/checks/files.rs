@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
 use super::definition::{CheckDefinition, Definition, Source, admit};
-use crate::config::Settings;
+use crate::config::{Settings, consul};
 use crate::document::formats::{self, Content};
 use crate::document::{Fields, Origin};
 use crate::failure::Failure;
@@ -20,15 +20,13 @@ pub struct Defined {
     pub warnings: Vec<Warning>,
     /// What stops an agent. Reading continues after it, so that all can be listed.
     errors: Vec<String>,
-    pub(super) readable: Readable,
+    /// The fields that are not understood. They fail a reload, but no start, because that would
+    /// take all services of the host away.
+    pub(super) flaws: Vec<String>,
     /// The file of each service and of each check, by id.
     service_files: BTreeMap<String, PathBuf>,
     check_files: BTreeMap<String, PathBuf>,
 }
-
-/// The last usable content of each file. It stays in use while a block of the file seems misspelt,
-/// so that a typo and a reload remove no service.
-pub(super) type Readable = BTreeMap<PathBuf, Content>;
 
 /// Something that a file says and that the agent does not use as it is written.
 #[derive(Clone, Debug)]
@@ -49,51 +47,59 @@ impl fmt::Display for Warning {
 /// Reads a service file, or all those of a directory. A file is one service, or it has services in
 /// `service` and `services` and checks in `check` and `checks`, as in Consul.
 pub fn read(path: &Path, scripts: bool) -> Result<Defined, String> {
-    reread(path, scripts, &Readable::new())
-}
-
-pub(super) fn reread(path: &Path, scripts: bool, before: &Readable) -> Result<Defined, String> {
     let files = list(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let defined = read_all(files, &[path.to_owned()], scripts, before);
+    let defined = read_all(files, &[path.to_owned()], scripts);
     defined.errors.first().cloned().map_or(Ok(defined), Err)
 }
 
-/// Reads files as an agent would, and returns all errors. `named` are the paths that the user gave.
+/// As [`read`], for a reload.
+pub fn reread(path: &Path, scripts: bool) -> Result<Defined, String> {
+    let defined = read(path, scripts)?;
+    defined.flaws.first().cloned().map_or(Ok(defined), Err)
+}
+
+/// Reads files as a reload would, and returns all errors. `named` are the paths that the user gave.
 pub fn examine(files: Vec<PathBuf>, named: &[PathBuf], scripts: bool) -> (Defined, Vec<String>) {
-    let mut defined = read_all(files, named, scripts, &Readable::new());
-    let errors = std::mem::take(&mut defined.errors);
+    let mut defined = read_all(files, named, scripts);
+    let errors = defined.errors.drain(..).chain(defined.flaws.drain(..)).collect();
     (defined, errors)
 }
 
-fn read_all(files: Vec<PathBuf>, named: &[PathBuf], scripts: bool, before: &Readable) -> Defined {
-    let (mut defined, mut loaded, mut outer_checks) = (Defined::default(), Vec::new(), Vec::new());
-    let mut free = FreeMemory::default();
+fn read_all(files: Vec<PathBuf>, named: &[PathBuf], scripts: bool) -> Defined {
+    let (mut defined, mut free) = (Defined::default(), FreeMemory::default());
+    let (mut outer_checks, mut flawed) = (Vec::new(), Vec::new());
     for path in files {
-        let mut file = File { path, scripts, is_outdated: false };
+        let file = File { path, scripts };
         if is_misnamed(&file.path) && !named.contains(&file.path) {
             let text = "expected a name that ends in .json, .toml or .hcl; this file is ignored";
             defined.warnings.push(file.warning(text.to_owned()));
             continue;
         }
-        match defined.load(&mut file, before, &mut free) {
-            Ok(found) => loaded.push((file, found)),
-            Err(fault) => defined.errors.push(file.warning(fault).to_string()),
-        }
-    }
-    loaded.sort_by_key(|(file, _)| file.is_outdated);
-    for (file, found) in loaded {
+
+        let found = formats::read(&file.path, &mut free).and_then(|content| file.parse(content));
+        let found = defined.judge(&file, found).unwrap_or_default();
         defined.warnings.extend(found.warnings);
+        defined.flaws.extend(found.flaws.into_iter().map(|flaw| file.warning(flaw).to_string()));
         for definition in found.services {
             let added = defined.add_service(&file.path, definition);
-            defined.judge(&file, added, "this service is ignored");
+            defined.judge(&file, added);
         }
+        flawed.extend(found.flawed);
         outer_checks.push((file, found.checks));
     }
+
     // A check can belong to a service of a later file.
     for (file, checks) in outer_checks {
         for (service, check) in checks {
             let added = defined.add_check(&file, service, check);
-            defined.judge(&file, added, "this check is ignored");
+            defined.judge(&file, added);
+        }
+    }
+
+    // The flaw may be a misspelt check, without which a dead service would pass.
+    for id in flawed {
+        if let Some(unchecked) = defined.services.get_mut(&id).filter(|it| it.checks.is_empty()) {
+            unchecked.checks.push(CheckDefinition::for_unknown_field(&id));
         }
     }
     defined
@@ -124,8 +130,6 @@ fn is_misnamed(file: &Path) -> bool {
 struct File {
     path: PathBuf,
     scripts: bool,
-    /// Whether its earlier content is in use. That loses against all that is current.
-    is_outdated: bool,
 }
 
 /// What one file defines.
@@ -135,20 +139,18 @@ struct Found {
     /// Checks outside the definition of a service, each with the id of its service if it has one.
     checks: Vec<(Option<String>, CheckDefinition)>,
     warnings: Vec<Warning>,
-    /// The blocks at the top of the file that are neither services nor checks.
-    other_blocks: Vec<String>,
+    flaws: Vec<String>,
+    /// The ids of the services that these may concern.
+    flawed: Vec<String>,
 }
 
 impl Found {
-    /// A new block that may be a misspelling of something that the file no longer defines.
-    fn misspelt_block(&self, earlier: &Found) -> Option<&String> {
-        let block = self.other_blocks.iter().find(|name| !earlier.other_blocks.contains(name))?;
-        (!earlier.ids().is_subset(&self.ids())).then_some(block)
-    }
-
-    fn ids(&self) -> BTreeSet<(&str, &str)> {
-        let services = self.services.iter().map(|it| ("service", it.service.id.as_str()));
-        services.chain(self.checks.iter().map(|(_, check)| ("check", check.id.as_str()))).collect()
+    fn add_service(&mut self, fields: &Fields, source: Source) -> Result<(), String> {
+        let (definition, flaws) = (Definition::read(fields, source)?, fields.take_flaws());
+        self.flawed.extend((!flaws.is_empty()).then(|| definition.service.id.clone()));
+        self.flaws.extend(flaws);
+        self.services.push(definition);
+        Ok(())
     }
 }
 
@@ -171,37 +173,8 @@ impl Defined {
         (self.services.len(), self.check_files.len())
     }
 
-    fn load(
-        &mut self,
-        file: &mut File,
-        before: &Readable,
-        free: &mut FreeMemory,
-    ) -> Result<Found, String> {
-        let mut content = formats::read(&file.path, free)?;
-        let mut found = file.parse(&content)?;
-
-        if let Some(kept) = before.get(&file.path).filter(|_| !found.other_blocks.is_empty())
-            && let Ok(earlier) = file.parse(kept)
-            && let Some(block) = found.misspelt_block(&earlier)
-        {
-            let text = format!("{block} is neither a service nor a check; {KEPT}");
-            self.warnings.push(file.warning(text));
-            (content, found, file.is_outdated) = (kept.clone(), earlier, true);
-        }
-
-        self.readable.insert(file.path.clone(), content);
-        Ok(found)
-    }
-
-    /// A fault is an error. In content that the user has already replaced, it is only a warning.
-    fn judge(&mut self, file: &File, result: Result<(), String>, effect: &str) {
-        match result {
-            Ok(()) => {}
-            Err(fault) if file.is_outdated => {
-                self.warnings.push(file.warning(format!("{fault}; {effect}")));
-            }
-            Err(fault) => self.errors.push(file.warning(fault).to_string()),
-        }
+    fn judge<T>(&mut self, file: &File, result: Result<T, String>) -> Option<T> {
+        result.map_err(|fault| self.errors.push(file.warning(fault).to_string())).ok()
     }
 
     fn add_service(&mut self, file: &Path, definition: Definition) -> Result<(), String> {
@@ -249,12 +222,12 @@ impl Defined {
 }
 
 impl File {
-    fn parse(&self, content: &Content) -> Result<Found, String> {
+    fn parse(&self, content: Content) -> Result<Found, String> {
         if content.only_comments {
             return Ok(Found::default());
         }
         let source = Source::File { scripts: self.scripts };
-        let fields = Fields::typed(content.document.clone(), Origin::Typed)?;
+        let fields = Fields::typed(content.document, Origin::Typed)?;
         for path in &content.repeated {
             fields.note(format!("{path} occurs more than once: only the last one counts"));
         }
@@ -264,29 +237,34 @@ impl File {
         let is_service = fields.is_empty() || SERVICE_FIELDS.iter().any(|name| fields.has(name));
         let mut found = Found::default();
         if services.is_empty() && is_service {
-            found.services.push(Definition::read(&fields, source)?);
+            found.add_service(&fields, source)?;
         } else {
             for service in services {
-                found.services.push(Definition::read(&service, source)?);
+                found.add_service(&service, source)?;
             }
             for check in [fields.objects("check")?, fields.objects("checks")?].concat() {
                 found.checks.push(outer_check(&check, source)?);
             }
-            found.other_blocks = fields.unused_blocks();
-            found.warnings.extend(self.other_fields(&fields, &found));
+            found.flaws.extend(fields.take_flaws());
+            let ignored = self.other_fields(&fields, &mut found);
+            found.warnings.extend(ignored);
         }
         found.warnings.extend(fields.warnings().into_iter().map(|text| self.warning(text)));
         Ok(found)
     }
 
-    /// Warns of what a file has besides services and checks.
-    fn other_fields(&self, fields: &Fields, found: &Found) -> Option<Warning> {
+    /// Warns of the settings that a file has besides services and checks. Any other block is a flaw.
+    fn other_fields(&self, fields: &Fields, found: &mut Found) -> Option<Warning> {
         let mut others = Vec::new();
         for name in fields.unused() {
-            match fields.meant(&name) {
-                Some(meant) => fields.note(format!("{name} is ignored; did you mean {meant}?")),
-                None => others.push(name),
+            match fields.is_block(&name) && !consul::is_setting(&name) {
+                true => fields.note_flaw(fields.unknown(&name)),
+                false => others.push(name),
             }
+        }
+        if let flaws @ [_, ..] = &fields.take_flaws()[..] {
+            found.flaws.extend_from_slice(flaws);
+            found.flawed = found.services.iter().map(|it| it.service.id.clone()).collect();
         }
         if others.len() > NAMED_MAX {
             others.splice(NAMED_MAX.., [format!("{} more", others.len() - NAMED_MAX)]);
@@ -334,7 +312,6 @@ fn twice(what: &str, id: &str, other: &Path) -> String {
     format!("{what} {id:?} is defined twice, also in {other:?}: expected a unique ID for each")
 }
 
-const KEPT: &str = "its earlier content stays in use";
 /// Fields of a service that Consul's settings do not have.
 const SERVICE_FIELDS: [&str; 6] = ["Name", "ID", "Port", "Tags", "Address", "Meta"];
 /// Ignored settings that one warning names.

@@ -2,7 +2,6 @@
 //! start and at each reload.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use super::held::Held;
 use super::moves::Inherited;
 use super::results::REPORTS_SAVED_EVERY;
 use super::state::{NODE, State, service_id};
-use super::{CheckDefinition, Defined, Definition, Registrar, Saved, files};
+use super::{CheckDefinition, Defined, Definition, Registrar, Saved};
 use crate::last_run::LastRun;
 
 const SERVICES_AT_ONCE: usize = 128;
@@ -124,12 +123,6 @@ impl Registrar {
         }
     }
 
-    /// Reads the service files for a reload. It changes nothing.
-    pub fn reread_files(&self, path: &Path, scripts: bool) -> Result<Defined, String> {
-        let before = self.state().readable.clone();
-        files::reread(path, scripts, &before)
-    }
-
     /// Replaces the services and checks that come from files. Returns whether anything has changed.
     /// It blocks, and lets the reports of checks pass between its steps.
     pub fn replace_files(self: &Arc<Registrar>, files: Defined) -> bool {
@@ -137,6 +130,7 @@ impl Registrar {
         let mut changed = BTreeSet::new();
         let mut state = self.state();
         Registrar::begin_files(&mut state, &files);
+        self.put_node_checks(&mut state, files.checks, &offered);
 
         for (definition, count) in files.services.into_values().zip(1_usize..) {
             self.put_service(&mut state, definition, &offered);
@@ -149,7 +143,6 @@ impl Registrar {
             }
         }
 
-        self.put_node_checks(&mut state, files.checks, &offered);
         changed.extend(self.save_changed(&mut state));
 
         self.publish_together(&state, &changed);
@@ -158,18 +151,19 @@ impl Registrar {
 
     fn put_files(self: &Arc<Registrar>, state: &mut State, files: Defined, offered: &Offered) {
         Registrar::begin_files(state, &files);
+        self.put_node_checks(state, files.checks, offered);
         for definition in files.services.into_values() {
             self.put_service(state, definition, offered);
         }
-        self.put_node_checks(state, files.checks, offered);
     }
 
     /// Notes the warnings of the files, and removes the services that they no longer have.
     fn begin_files(state: &mut State, files: &Defined) {
-        state.file_warnings = files.warnings.iter().map(ToString::to_string).collect();
+        let warnings = files.warnings.iter().map(ToString::to_string);
+        state.file_warnings = files.flaws.iter().cloned().chain(warnings).collect();
         state.file_warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         state.held.iter_mut().for_each(|(owner, held)| held.follow(owner, files));
-        state.readable.clone_from(&files.readable);
+        state.file_flaw = files.flaws.first().cloned();
         let gone = state.services().iter();
         let gone = gone.filter(|(id, known)| known.from_file && !files.services.contains_key(*id));
         for id in gone.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
@@ -198,6 +192,7 @@ impl Registrar {
         }
     }
 
+    /// This comes before the services, or they would inherit a failing one as maintenance.
     fn put_node_checks(
         self: &Arc<Registrar>,
         state: &mut State,

@@ -40,7 +40,8 @@ pub use self::state::is_maintenance;
 pub use certified::check_services;
 pub(crate) use definition::Probe;
 pub use definition::{CheckDefinition, Definition, Source};
-pub use files::{Defined, examine as examine_files, list as service_files, read as read_files};
+pub use files::{Defined, examine as examine_files, list as service_files};
+pub use files::{read as read_files, reread as reread_files};
 pub use held::{Right, TooManyCallers, Unchecked};
 pub use mirror::check_files as check_mirror_files;
 pub use mirror::trial as mirror_trial; // for its fuzz target

@@ -4,12 +4,13 @@
 use tidings::services::Health;
 
 use super::cut;
-use super::state::{State, is_maintenance};
+use super::state::{NODE, State, is_maintenance};
 
 /// It is empty if the registration replaces no mirrored instance.
 #[derive(Default)]
 pub(super) struct Inherited {
-    /// The reason, if Consul has the instance or its node in maintenance mode.
+    /// The reason, if Consul has the instance or its node in maintenance mode, or if a check of its
+    /// node fails that this agent lacks.
     pub(super) maintenance: Option<String>,
     /// The worst status of its other checks.
     health: Option<Health>,
@@ -23,8 +24,13 @@ impl Inherited {
         };
         let (maintenance, others): (Vec<_>, Vec<_>) =
             offer.checks.into_iter().partition(|check| is_maintenance(&check.id));
+
+        // No check would go on reporting that failure, so the instance would pass.
+        let is_copied = |id: &str| state.checks_of(NODE).any(|own| own.definition.id == id);
+        let lost = state.mirror.failing_node_checks(id).find(|check| !is_copied(&check.id));
+        let lost = lost.map(|check| format!("The node check {:?} failed in Consul.", check.id));
         Inherited {
-            maintenance: maintenance.into_iter().next().map(|check| cut(check.notes)),
+            maintenance: maintenance.into_iter().next().map(|check| check.notes).or(lost).map(cut),
             health: Some(others.iter().map(|check| check.health).max().unwrap_or(Health::Passing)),
         }
     }

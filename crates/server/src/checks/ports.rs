@@ -57,7 +57,9 @@ fn read(fields: &Fields) -> Result<Vec<NamedPort>, String> {
         let port = port.ok_or_else(|| named.refuse("Port", "a number from 1 to 65535"))?;
         // A name that is no string counts as missing, which `named_ports` warns of.
         let name = named.word("Name").ok().flatten().unwrap_or_default();
-        Ok(NamedPort { name, port, is_default: named.flag("Default")? })
+        let is_default = named.flag("Default")?;
+        named.note_unused("a port", "");
+        Ok(NamedPort { name, port, is_default })
     };
     fields.objects("Ports")?.iter().map(read_one).collect()
 }

@@ -67,7 +67,7 @@ impl Registrar {
             runners,
             clock,
             memory,
-            output_memory_max: memory::limit() / 16,
+            output_memory_max: memory::CHECK_OUTPUTS.bytes(),
             has_setup,
         });
         registrar.start_expiry();

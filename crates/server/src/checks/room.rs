@@ -134,7 +134,7 @@ const CHECK_BYTES: usize = 1536;
 /// The task that runs a check.
 const TASK_BYTES: usize = 2048;
 /// A probe while it runs. All do so at once if their targets hang, and none may wait for another.
-const PROBE_BYTES: usize = 48 * 1024;
+pub(super) const PROBE_BYTES: usize = 48 * 1024;
 const TCP_PROBE_BYTES: usize = 16 * 1024;
 /// A short text in a list.
 const TEXT_BYTES: usize = 16;

@@ -7,6 +7,7 @@ use tidings::services::{Health, Subject};
 use tidings::{Member, Status};
 use tokio::time::{Instant, sleep_until};
 
+use super::attempt::NoResult;
 use super::clock::Clock;
 use super::{CheckDefinition, Probe, Registrar};
 use crate::outbound::Targets;
@@ -38,7 +39,9 @@ pub(super) async fn run(
 }
 
 async fn probe_once(check: &CheckDefinition) -> (Health, String) {
-    check.attempt(Targets::Any).await.expect("no target is refused")
+    // No other agent runs this check, so an abstention would leave a dead service passing.
+    let failed = |(NoResult::Refused(why) | NoResult::Shortage(why))| (Health::Critical, why);
+    check.attempt(Targets::Any).await.unwrap_or_else(failed)
 }
 
 impl Registrar {

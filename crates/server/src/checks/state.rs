@@ -12,7 +12,6 @@ use tokio::task::AbortHandle;
 
 use super::definition::{CheckDefinition, Probe};
 use super::expiry::Deadlines;
-use super::files::Readable;
 use super::held::Held;
 use super::mirror::Mirror;
 use super::recent::{Recent, Removals};
@@ -43,7 +42,8 @@ pub(super) struct State {
     /// The owners that are not published until their changes have been checked.
     pub(super) held: BTreeMap<String, Held>,
     pub(super) file_warnings: Vec<String>,
-    pub(super) readable: Readable,
+    /// The first field of the files that is not understood.
+    pub(super) file_flaw: Option<String>,
     /// The instances of Consul. Each counts only while `services` lacks its id.
     pub(super) mirror: Mirror,
     pub(super) polling: Option<Task>,

@@ -68,6 +68,11 @@ impl Registrar {
         listed(namesakes.chain(state.mirror.warnings()).chain(of_files).chain(over_http))
     }
 
+    /// The first field of the service files that is not understood.
+    pub fn file_flaw(&self) -> Option<String> {
+        self.state().file_flaw.clone()
+    }
+
     /// Those of the warnings that concern service files.
     pub fn file_warnings(&self) -> Vec<String> {
         listed(self.state().file_warnings.iter().cloned())

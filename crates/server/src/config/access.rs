@@ -91,6 +91,19 @@ impl fmt::Display for Recheck {
 }
 
 impl Settings {
+    /// Each member reads all data, so `deny` needs a keyring to keep strangers out.
+    fn takes_no_members(&self) -> bool {
+        self.acl_default_policy == Some(DefaultPolicy::Deny)
+            && self.keyring.is_none()
+            && !self.plaintext
+    }
+
+    pub fn keyring_warning(&self) -> Option<String> {
+        let text = "this agent takes no members, and has a key that nobody else knows, because `deny` \
+            needs a keyring: `tidings keyring add FILE` makes one";
+        self.takes_no_members().then(|| text.to_owned())
+    }
+
     pub(crate) fn tls_ports(&self) -> impl Iterator<Item = (&'static str, SocketAddr)> {
         those_on([("https", self.https), ("redis_tls", self.redis_tls)])
     }
@@ -139,6 +152,11 @@ pub(super) fn check(loaded: &Loaded) -> Result<(), Failure> {
         {
             let expected = "--acl-default-policy and --signatures require as well";
             ("acl_recheck", settings.acl_recheck.as_str().to_owned(), expected)
+        }
+        _ if settings.takes_no_members() && !settings.join.is_empty() => {
+            let expected = "--keyring FILE as well (`tidings keyring add FILE` makes it), because \
+                otherwise any user of this host could join and read all keys";
+            ("acl_default_policy", "deny".to_owned(), expected)
         }
         _ => return Ok(()),
     };

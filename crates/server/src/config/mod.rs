@@ -194,7 +194,8 @@ impl Loaded {
         let doubt = |(key, name): (&str, &String)| {
             format!("{}: {key} = {name:?}: the spaces are part of the name", self.origin(key))
         };
-        stray.map(doubt).chain(self.file_doubts()).chain(signatures::warning(self)).collect()
+        let others = signatures::warning(self).into_iter().chain(self.settings.keyring_warning());
+        stray.map(doubt).chain(self.file_doubts()).chain(others).collect()
     }
 
     /// Warns of programs that cannot run, and of lines that are probably not meant as they are read.
@@ -346,10 +347,7 @@ fn restrict_to_loopback(loaded: &mut Loaded) -> Result<(), Failure> {
 
 /// The ways forward from an address that other hosts can reach, if `flag` names no keyring.
 fn keys_expected(flag: &str) -> String {
-    format!(
-        "a loopback address, or {flag} FILE to encrypt (`tidings keyring add FILE` makes it), or \
-         --plaintext"
-    )
+    format!("a loopback address, or {flag} FILE to encrypt (`tidings keyring add FILE` makes it)")
 }
 
 /// The default opens no port in IPv6 unless the agent could not work without it.

@@ -3,7 +3,7 @@
 use tidings::Builder;
 
 use super::Loaded;
-use super::access::Recheck;
+use super::access::{DefaultPolicy, Recheck};
 use super::stance::Stance;
 use crate::last_run::LastRun;
 
@@ -33,6 +33,9 @@ impl Loaded {
         }
         if settings.plaintext {
             builder = builder.plaintext();
+        }
+        if settings.acl_default_policy == Some(DefaultPolicy::Deny) {
+            builder = builder.needs_keys_for_members();
         }
         if let Some(signing) = settings.signatures.signing() {
             builder = builder.signatures(signing);

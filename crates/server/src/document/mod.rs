@@ -1,8 +1,9 @@
 //! Reads JSON objects as clients of Consul write them: names in any case, with or without
 //! underscores. Every error names the field and what was expected. A field that nobody asks for
-//! becomes a warning.
+//! is a flaw, for which the reader of the document refuses it.
 
 pub mod formats;
+pub mod go_types;
 pub mod hcl; // public for its fuzz target
 
 use std::borrow::Cow;
@@ -24,6 +25,8 @@ pub struct Fields {
     asked: Arc<Mutex<BTreeSet<String>>>,
     /// The warnings about the whole document.
     warnings: Arc<Mutex<Vec<String>>>,
+    /// Its fields that are not understood.
+    flaws: Arc<Mutex<Vec<String>>>,
 }
 
 /// Who has written a document.
@@ -54,8 +57,8 @@ impl Fields {
     }
 
     fn empty(origin: Origin) -> Fields {
-        let (path, values, asked, warnings) = Default::default();
-        Fields { path, values, origin, asked, warnings }
+        let (path, values, asked, warnings, flaws) = Default::default();
+        Fields { path, values, origin, asked, warnings, flaws }
     }
 
     fn inner(&self, path: &str, value: Value) -> Result<Fields, String> {
@@ -78,8 +81,8 @@ impl Fields {
             }
             values.insert(key, (name, value));
         }
-        let (origin, warnings) = (self.origin, self.warnings.clone());
-        Ok(Fields { path, values, origin, asked: Arc::default(), warnings })
+        let (origin, warnings, flaws) = (self.origin, self.warnings.clone(), self.flaws.clone());
+        Ok(Fields { path, values, origin, asked: Arc::default(), warnings, flaws })
     }
 
     /// The path of a field and its value, if it is present and not null.
@@ -150,12 +153,8 @@ impl Fields {
 
     /// A duration as text; a number counts nanoseconds, as in Go. People rarely mean that.
     pub(crate) fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
-        let found = self.read(name, "a duration such as \"10s\"", |value| match value {
-            Value::String(text) if text.trim().is_empty() => Some(Duration::ZERO),
-            Value::String(text) => duration::parse(&text.to_lowercase().replace(' ', "")),
-            value => value.as_u64().map(Duration::from_nanos),
-        })?;
-        let found = found.filter(|duration| !duration.is_zero()).map(|it| it.min(DURATION_MAX));
+        let found = self.read(name, "a duration such as \"10s\"", duration_of)?;
+        let found = found.filter(|duration| !duration.is_zero());
         let is_bare = self.value(name).is_some_and(|value| value.is_number());
         if found.is_some() && is_bare && self.origin != Origin::Program {
             self.warn(name, "a duration with a unit, such as \"10s\"; a number counts nanoseconds");
@@ -260,33 +259,51 @@ impl Fields {
         unused.filter(|(_, (_, value))| !is_zero(value)).map(|(_, (name, _))| short(name)).collect()
     }
 
-    /// Those of them that are objects, or lists of objects.
-    pub(crate) fn unused_blocks(&self) -> Vec<String> {
-        let is_block = |name: &String| {
-            let value = self.values.get(&plain(name));
-            value.is_some_and(|(_, value)| value.is_object() || value[0].is_object())
-        };
-        self.unused().into_iter().filter(is_block).collect()
+    /// Whether a field is an object, or a list of objects.
+    pub(crate) fn is_block(&self, name: &str) -> bool {
+        let value = self.values.get(&plain(name));
+        value.is_some_and(|(_, value)| value.is_object() || value[0].is_object())
     }
 
     /// Fails if a field is set that nobody has asked for.
     pub(crate) fn refuse_unused(&self) -> Result<(), String> {
-        let Some(name) = self.unused().into_iter().next() else { return Ok(()) };
-        let hint = self.meant(&name).map(|meant| format!("; did you mean {meant}?"));
-        Err(format!("unknown field {}{name}{}", self.path, hint.unwrap_or_default()))
+        self.unused().first().map_or(Ok(()), |name| Err(self.unknown(name)))
     }
 
-    /// Warns of each unused field. Its value may be secret, and is not repeated.
-    pub fn warn_of_unused(&self, what: &str) {
-        for name in self.unused().into_iter().take(WARNINGS_MAX + 1) {
-            if plain(&name) == "token" {
-                self.note(format!("{}{name} is ignored: ACL tokens are not used", self.path));
-                continue;
+    /// Notes each unused field as a flaw, or as a warning if it is among Consul's `documented` names.
+    /// Its value may be secret, and is not repeated.
+    pub fn note_unused(&self, what: &str, documented: &str) {
+        let documented = BTreeSet::from_iter(documented.split(' ').map(plain));
+        for name in self.unused().into_iter().take(documented.len() + WARNINGS_MAX) {
+            match documented.contains(&plain(&name)) {
+                true => {
+                    self.note(format!("{}{name} is ignored: {what} does not use it", self.path));
+                }
+                false => self.note_flaw(self.unknown(&name)),
             }
-            let hint = self.meant(&name).map(|meant| format!("; did you mean {meant}?"));
-            let (path, hint) = (&self.path, hint.unwrap_or_default());
-            self.note(format!("{path}{name} is ignored: {what} has no such field{hint}"));
         }
+    }
+
+    pub(crate) fn unknown(&self, name: &str) -> String {
+        let hint = self.meant(name).map(|meant| format!("; did you mean {meant}?"));
+        format!("unknown field {}{name}{}", self.path, hint.unwrap_or_default())
+    }
+
+    pub(crate) fn note_flaw(&self, flaw: String) {
+        let mut flaws = locked(&self.flaws);
+        if flaws.len() < WARNINGS_MAX {
+            flaws.push(flaw);
+        }
+    }
+
+    /// The flaws of the whole document since the last call.
+    pub(crate) fn take_flaws(&self) -> Vec<String> {
+        std::mem::take(&mut locked(&self.flaws))
+    }
+
+    /// Fails if the document has a flaw so far.
+    pub fn refuse_flaws(&self) -> Result<(), String> {
+        locked(&self.flaws).first().cloned().map_or(Ok(()), Err)
     }
 
     /// The known name of which this one is a misspelling.
@@ -328,6 +345,18 @@ fn joined(value: &Value) -> Cow<'_, Value> {
         Some(Value::Object(all))
     };
     value.as_array().and_then(join).map_or(Cow::Borrowed(value), Cow::Owned)
+}
+
+fn duration_of(value: &Value) -> Option<Duration> {
+    let duration = match value {
+        Value::String(text) if text.trim().is_empty() => Duration::ZERO,
+        Value::String(text) => duration::parse(&text.to_lowercase().replace(' ', ""))?,
+        value => {
+            let rounded = || value.as_f64().filter(|it| *it >= 0.0).map(|it| it as u64);
+            Duration::from_nanos(value.as_u64().or_else(rounded)?)
+        }
+    };
+    Some(duration.min(DURATION_MAX))
 }
 
 fn is_zero(value: &Value) -> bool {

@@ -11,8 +11,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use tokio::net::TcpStream;
 use tower::{ServiceExt, service_fn};
 
-use super::tls::handshake;
-use super::{Stream, Verification};
+use super::tls::{handshake, verifier};
+use super::{Shortage, Stream, Verification};
 
 /// The addresses to which a connection may go.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,11 +49,16 @@ impl Dialer {
     ) -> io::Result<Box<dyn Stream>> {
         let named = |error: io::Error| match Refused::cause_of(&error) {
             Some(_) => error,
-            None => io::Error::new(error.kind(), format!("{addr}: {error}")),
+            None => Shortage::reworded(&error, format!("{addr}: {error}")),
         };
+        let Some(tls) = tls else { return Ok(Box::new(self.dial(addr).await.map_err(named)?)) };
+
+        // This comes first. Otherwise a checker without root certificates would see a server fail,
+        // but never return.
+        let verifier = verifier(tls.trust).await.map_err(named)?;
         let stream = self.dial(addr).await.map_err(named)?;
-        let Some(tls) = tls else { return Ok(Box::new(stream)) };
-        Ok(Box::new(handshake(stream, addr, tls, protocols).await.map_err(named)?))
+        let stream = handshake(stream, addr, tls.server_name, verifier, None, protocols).await;
+        Ok(Box::new(stream.map_err(named)?))
     }
 
     pub(super) async fn dial(self, addr: &str) -> io::Result<TcpStream> {
@@ -74,7 +79,7 @@ impl Dialer {
         match connector.oneshot(Uri::from_static("http://resolved")).await {
             Ok(stream) => Ok(stream.into_inner()),
             Err(error) => Err(match error.source().and_then(|it| it.downcast_ref::<io::Error>()) {
-                Some(cause) => io::Error::new(cause.kind(), cause.to_string()),
+                Some(cause) => Shortage::reworded(cause, cause.to_string()),
                 None => io::Error::other(error),
             }),
         }

@@ -6,6 +6,7 @@ mod client;
 mod dialer;
 pub(crate) mod pem;
 pub mod resp;
+mod shortage;
 mod spelling;
 mod tls;
 pub(crate) mod x509;
@@ -24,6 +25,7 @@ use tokio::task::JoinSet;
 pub use self::client::ClientTls;
 pub(crate) use self::dialer::Dialer;
 pub use self::dialer::{Refused, Targets};
+pub(crate) use self::shortage::Shortage;
 pub(crate) use self::spelling::spelling;
 pub use self::tls::check_authorities;
 

@@ -22,22 +22,14 @@ use super::anchors::Anchors;
 use super::causes::{explain, of_certificate};
 use super::pem::{self, PemFile};
 use super::x509::Purpose;
-use super::{Trust, Verification};
+use super::{Shortage, Trust};
 
-/// Starts TLS on a connection to `addr`, and offers these application protocols (ALPN). No session
-/// is resumed, so each run sees the certificate that the server has now.
-pub(super) async fn handshake(
-    stream: TcpStream,
-    addr: &str,
-    tls: Verification<'_>,
-    protocols: &[&str],
-) -> io::Result<TlsStream<TcpStream>> {
-    let verifier: Arc<dyn ServerCertVerifier> = match tls.trust {
+pub(super) async fn verifier(trust: Trust<'_>) -> io::Result<Arc<dyn ServerCertVerifier>> {
+    Ok(match trust {
         Trust::AnyServer => Arc::new(AnyServer),
         Trust::System => trusted().await?,
         Trust::Authorities(pem) => Arc::new(authorities(pem)?),
-    };
-    connect(stream, addr, tls.server_name, verifier, None, protocols).await
+    })
 }
 
 /// The authorities that a client trusts instead of those of the system, and its certificate.
@@ -77,11 +69,13 @@ impl ClientFiles {
             Some(own) => Arc::clone(own),
             None => trusted().await?,
         };
-        connect(stream, addr, server_name, verifier, self.pair.clone(), &["http/1.1"]).await
+        handshake(stream, addr, server_name, verifier, self.pair.clone(), &["http/1.1"]).await
     }
 }
 
-async fn connect(
+/// Starts TLS on a connection to `addr`, and offers these application protocols (ALPN). No session
+/// is resumed, so each run sees the certificate that the server has now.
+pub(super) async fn handshake(
     stream: TcpStream,
     addr: &str,
     server_name: Option<&str>,
@@ -137,7 +131,8 @@ impl Trusted {
         let anchors = Anchors::new(certificates);
         if anchors.store.is_empty() {
             let expected = "the package ca-certificates, SSL_CERT_FILE or TLSSkipVerify";
-            return Err(io::Error::other(format!("no root certificates: expected {expected}")));
+            let text = format!("no root certificates: expected {expected}");
+            return Err(io::Error::other(Shortage(text)));
         }
         Ok(Trusted { anchors })
     }

@@ -73,8 +73,9 @@ pub struct Own {
     pub writers_waited: Option<Duration>,
     /// Why the instances that it mirrors from Consul are critical.
     pub mirror_alarm: Option<String>,
-    /// The results of external checks for which its member keys have no room.
-    pub unpublished_results: usize,
+    /// The first field of its service files that is not understood.
+    pub service_file_flaw: Option<String>,
+    pub checker: OwnChecks,
     pub room: Room,
 }
 
@@ -194,6 +195,15 @@ pub struct ExternalChecks {
     /// No live member can run them.
     pub unattended: Vec<String>,
     pub refused: Vec<String>,
+}
+
+/// The external checks that this agent should run.
+#[derive(Default)]
+pub struct OwnChecks {
+    /// The results for which its member keys have no room.
+    pub unpublished: usize,
+    /// For each check on which it abstains, what it lacks.
+    pub shortages: Vec<String>,
 }
 
 /// The prepared queries that need an operator.

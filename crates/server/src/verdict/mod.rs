@@ -43,6 +43,9 @@ pub fn judge(facts: &Facts) -> Verdict {
     found.extend([gossip::space(own), gossip::threads(own), gossip::oversized_record(own)]);
     found.push(gossip::slow_disk(own));
     found.push(own.mirror_alarm.as_deref().map(|why| rows::MIRROR_FAILING.problem(why)));
+    found.push(own.service_file_flaw.as_ref().map(|flaw| {
+        rows::SERVICE_FIELD_UNKNOWN.problem(&format!("a service file has an error: {flaw}"))
+    }));
     found.extend(room::problems(&own.room));
     found.extend(access::problems(&facts.access));
     found.extend(settings::problems(&facts.settings));
@@ -60,7 +63,7 @@ pub fn judge(facts: &Facts) -> Verdict {
         found.push(zones::problem_of(&facts.zones));
         found.push(gossip::signed_lag(own));
         found.push(gossip::waiting_writes(own));
-        found.extend(external::problems(&facts.external_checks, own.unpublished_results));
+        found.extend(external::problems(&facts.external_checks, &own.checker));
         found.extend(gossip::services(facts));
         found.extend(queries::problems(&facts.queries));
         found.extend(sites::problems(&facts.sites));

@@ -14,6 +14,7 @@ use fjall::config::{PartitioningPolicy, PinningPolicy, RestartIntervalPolicy};
 use fjall::{AbstractTree, AnyTree, Database, Keyspace, KeyspaceCreateOptions, SeqNo};
 use lsm_tree::compaction::Choice;
 use tidings_files::{if_present, private};
+use tidings_proto::base::shares;
 use tidings_proto::wire::record::Wire;
 
 use super::directory::Directory;
@@ -294,7 +295,9 @@ fn plain(error: fjall::Error) -> io::Error {
 }
 
 fn database(path: &Path) -> io::Result<Database> {
-    let builder = Database::builder(path).worker_threads_unchecked(0).cache_size(BLOCK_CACHE_BYTES);
+    let builder = Database::builder(path)
+        .worker_threads_unchecked(0)
+        .cache_size(shares::BLOCKS.bytes() as u64);
     builder.max_cached_files(Some(OPEN_FILES_MAX)).open().map_err(plain)
 }
 
@@ -313,7 +316,5 @@ pub(super) fn options() -> KeyspaceCreateOptions {
 }
 
 const ANCHOR: [u8; 4] = [0xFF, 0xFF, b'a', 1];
-/// Holds the filters and indexes of about seven million small records.
-const BLOCK_CACHE_BYTES: u64 = 16 << 20;
 /// Further tables are opened for each read, which leaves descriptors for the sockets.
 const OPEN_FILES_MAX: usize = 128;

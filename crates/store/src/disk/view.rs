@@ -8,6 +8,8 @@ use std::time::Instant;
 
 use fjall::AbstractTree;
 
+use tidings_proto::base::shares;
+
 use super::cache::Cache;
 use super::engine::Engine;
 use super::excerpt::Excerpt;
@@ -34,14 +36,12 @@ pub(super) struct View {
     pub(super) fetched: Fetched,
 }
 
-/// Enough for about 400,000 records with values of 100 bytes.
-pub(super) const RECENT_BYTES: usize = 64 << 20;
 /// Smaller tables stay in the cache of blocks.
 const LARGE_BYTES: u64 = 1 << 20;
 
 impl Shared {
     pub(super) fn new(engine: &Arc<Engine>) -> Shared {
-        let recent = Cache::new(RECENT_BYTES);
+        let recent = Cache::new(shares::RECENT_RECORDS.bytes());
         let view = View { engine: Some(Arc::clone(engine)), recent, fetched: Fetched::default() };
         let shared = Shared {
             view: Mutex::new(view),

@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidings_proto::Time;
+use tidings_proto::base::shares;
 use tidings_proto::wire::record::Wire;
 
 use super::fetching::{WaitId, Waiter};
 use super::{Caller, Needs, Node};
 use crate::io::{Fetch, Refusal, Rights};
-use crate::limits::{PARKED_BYTES_MAX, PARKED_CALLS_MAX};
+use crate::limits::PARKED_CALLS_MAX;
 use crate::message::{Call, Question};
 use crate::slot::Partition;
 
@@ -41,7 +42,7 @@ impl Parking {
     }
 
     fn has_room(&self) -> bool {
-        self.calls.len() < PARKED_CALLS_MAX && self.bytes < PARKED_BYTES_MAX
+        self.calls.len() < PARKED_CALLS_MAX && self.bytes < shares::PARKED.bytes()
     }
 
     fn first_vote(&self, partition: Partition) -> Option<WaitId> {

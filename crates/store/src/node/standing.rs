@@ -3,13 +3,13 @@
 use std::io;
 
 use tidings_proto::base::rng::Rng;
+use tidings_proto::base::shares;
 use tidings_proto::wire::record::{Appended, Decoded, Reader, Wire, record};
 
 use super::voting::Hearing;
 use super::{Node, Scope};
 use crate::config::Fault;
 use crate::io::Refusal;
-use crate::limits::UNWRITTEN_BYTES_MAX;
 use crate::message::{Fence, Mark, Trust};
 use crate::record::Encoded;
 use crate::shelf::{Note, Shelf};
@@ -212,7 +212,7 @@ impl Node {
     pub(crate) fn admit_commit(&self) -> Result<(), Refusal> {
         if self.has_disk_failed() || !self.shelf.journal.has_disk() {
             Err(Refusal::Disk)
-        } else if self.shelf.journal.unwritten_bytes() > UNWRITTEN_BYTES_MAX {
+        } else if self.shelf.journal.unwritten_bytes() > shares::UNWRITTEN.bytes() {
             Err(Refusal::Busy)
         } else {
             Ok(())

@@ -26,7 +26,7 @@ use crate::transport::allowed::AllowList;
 use crate::transport::secure;
 use crate::transport::secure::curve::ExchangeKey;
 use crate::transport::secure::keyring::Keyring;
-use crate::transport::secure::keys::KeySource;
+use crate::transport::secure::keys::{KeySource, Keys};
 
 impl Builder {
     /// Starts the node. It then looks for its cluster; [`Node::joined`] waits for that.
@@ -92,7 +92,11 @@ impl Builder {
             self.open_data_dir(&host, &keyring, fresh_id, attempt).await?;
         let before = self.bind_identity(&mut disk, &mut recovered, fresh_id).await?;
         let identity = self.identity(&host, &keyring, address.get(), &recovered, fresh_id)?;
-        let Recovered { mut pairs, last_key, known, .. } = recovered;
+        let Recovered { mut pairs, mut last_key, known, .. } = recovered;
+        if self.keyring.is_none() {
+            // A key of its own counts as stored, or a later start would ask for its keyring.
+            last_key = keyring.keys.first().map(|key| LastKey(Some(key.id))).or(last_key);
+        }
         let seed = random(&host)?;
         let (storage, starting) = Storage::new(disk);
         let parts = Parts {
@@ -165,8 +169,13 @@ impl Builder {
     async fn prepare(&self) -> Result<(Host, Prepared), StartError> {
         let (config, bind, advertise) = self.checked()?;
         let allowed = AllowList::parse(&self.allowed)?;
-        let (keyring, host) = (self.read_keyring(bind, &config.cluster)?, self.host(bind)?);
+        let (mut keyring, host) = (self.read_keyring(bind, &config.cluster)?, self.host(bind)?);
         let trust = self.read_trust(&host, &keyring, &config)?;
+        if self.needs_keys_for_members && self.keyring.is_none() && !self.plaintext {
+            // Nobody else has this key.
+            let keys = Keys::from_secrets(&[random(&host)?]).derive(&config.cluster);
+            keyring = keys.map_err(|fault| StartError::Keys { fault })?;
+        }
         let bound = self.listen(&host, bind).await?;
         let host = host.bound_to(bound.listening.addr.ip());
         let seeds = self.find_seeds(&host).await;

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidings_proto::base::shares;
 use tidings_proto::flow::transfer::{SHORT_BYTES, longest_time};
 use tidings_proto::io::{Alarm, Status};
 use tidings_proto::wire::record::{Bytes, Wire};
@@ -73,7 +74,7 @@ impl Link {
         let mut queue = locked(&self.peer.queue);
         queue.bytes += bytes.len() + OVERHEAD_BYTES;
         queue.requests.push_back(Queued { number, bytes, is_message, at, answer });
-        self.peer.trim(&mut queue, QUEUED_BYTES_MAX);
+        self.peer.trim(&mut queue, shares::RELAYED_MESSAGES.bytes());
         self.peer.queued.notify_one();
         (at < *queue.silent_since.get_or_insert(at) + PATIENCE).then_some(answered)
     }
@@ -164,7 +165,7 @@ impl Peer {
 
     fn batch(&self) -> Option<(Vec<u64>, Vec<Vec<u8>>)> {
         let (mut queue, mut bytes) = (locked(&self.queue), 0);
-        self.trim(&mut queue, QUEUED_BYTES_MAX);
+        self.trim(&mut queue, shares::RELAYED_MESSAGES.bytes());
         let batch = queue.requests.iter().take_while(|request| {
             let has_room = bytes < BATCH_BYTES;
             bytes += request.bytes.len() + OVERHEAD_BYTES;
@@ -217,8 +218,7 @@ impl Queue {
     }
 }
 
-/// Beyond either of these, the oldest requests are lost.
-const QUEUED_BYTES_MAX: usize = 32 << 20;
+/// Beyond this, the oldest requests are lost.
 const LIFETIME: Duration = Duration::from_secs(10);
 /// What a request counts beside its bytes.
 const OVERHEAD_BYTES: usize = 256;

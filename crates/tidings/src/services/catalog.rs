@@ -40,6 +40,8 @@ pub struct Catalog {
     pub(super) is_loaded: watch::Sender<bool>,
     /// The revision of [`Checkers`].
     pub(super) assignments: watch::Sender<u64>,
+    /// That of its combined statuses.
+    pub(super) statuses: watch::Sender<u64>,
     cuts: Cuts,
 }
 
@@ -128,6 +130,7 @@ impl Default for Catalog {
             is_behind: watch::Sender::new(false),
             is_loaded: watch::Sender::new(false),
             assignments: watch::Sender::new(0),
+            statuses: watch::Sender::new(0),
             cuts: Cuts::default(),
         }
     }
@@ -360,6 +363,19 @@ impl Catalog {
     #[doc(hidden)]
     pub fn follow_assignments(&self) -> watch::Receiver<u64> {
         self.assignments.subscribe()
+    }
+
+    /// Changes when [`Checkers::last_statuses`] does. It first waits until all checks are read.
+    #[doc(hidden)]
+    pub async fn follow_statuses(&self) -> watch::Receiver<u64> {
+        self.loaded().await;
+        self.statuses.subscribe()
+    }
+
+    /// Continues with what [`Checkers::last_statuses`] gave before a restart.
+    #[doc(hidden)]
+    pub fn restore_statuses(&self, statuses: BTreeMap<u64, Health>) {
+        locked(&self.externals).restore_statuses(statuses);
     }
 
     /// See [`last_known`](super::last_known).

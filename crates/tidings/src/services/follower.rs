@@ -171,6 +171,8 @@ impl Follower {
         self.catalog.is_behind.send_if_modified(std::mem::take);
         let revision = externals.checkers.revision();
         self.catalog.assignments.send_if_modified(|it| std::mem::replace(it, revision) != revision);
+        let revision = externals.checkers.status_revision();
+        self.catalog.statuses.send_if_modified(|it| std::mem::replace(it, revision) != revision);
         if self.backlog.is_empty() {
             self.catalog
                 .is_loaded

@@ -50,7 +50,7 @@ pub(crate) fn attach(launch: &mut Launch, core_seed: &[u8; 32]) {
         runtime: OnceLock::new(),
         ended: Mutex::default(),
         shown: Mutex::default(),
-        large_reads: Semaphore::new(super::paging::READS_MAX),
+        large_reads: Semaphore::new(super::paging::reads_max()),
         ring: Mutex::default(),
         storeless: Mutex::default(),
     });

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tidings_proto::base::shares;
 use tidings_store::io::{Command, Done, Entry, Error, Level, Operation, Overload, Reply};
 use tidings_store::key::Key;
 use tidings_store::record::{Excerpt, PIECES, Selection, Value};
@@ -14,7 +15,12 @@ use tidings_store::transaction::{Action, Reservation, Transaction};
 use super::{Attached, Pending, Store};
 
 /// Further reads of large values wait for these, which limits their memory.
-pub(super) const READS_MAX: usize = 2;
+pub(super) fn reads_max() -> usize {
+    (shares::LARGE_READS.bytes() / (256 << 20)).clamp(1, 2)
+}
+
+/// What an element takes in memory besides its bytes, which the answer then repeats.
+const ELEMENT_BYTES: usize = 100;
 /// A read gives up after so many further attempts.
 const RESTARTS_MAX: usize = 3;
 /// Writers go on after this time, even if the read has not ended.
@@ -125,13 +131,21 @@ impl<S: Fn(Command) -> Pending> PagedRead<'_, S> {
             Promise::StableElements => later.id == first.id,
         };
 
-        let mut pages = Vec::new();
+        let (mut pages, mut memory) = (Vec::new(), 0);
+        let memory_max = shares::LARGE_READS.bytes() / reads_max();
         while let Some(excerpt) = excerpt_of(&entry).filter(|excerpt| is_same(excerpt)) {
             let (next, page) = (excerpt.next, entry.take().expect("it has an excerpt"));
             if next >= PIECES {
                 let holds = self.promise == Promise::StableElements
                     || excerpt_of(&self.select(Selection::Kind).await?).is_some_and(is_same);
                 return Ok(if holds { Attempt::Pages(page, pages) } else { Attempt::Changed });
+            }
+            memory += 2 * page.value.bytes() + ELEMENT_BYTES * page.value.parts();
+            if memory > memory_max {
+                return Err(Error::Invalid(format!(
+                    "the whole value needs more than {memory_max} bytes of memory: read it in \
+                     parts, or raise the agent's memory limit"
+                )));
             }
             pages.push(page.value);
 

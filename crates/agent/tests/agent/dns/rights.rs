@@ -73,6 +73,6 @@ fn an_agent_without_the_setting_follows_its_cluster() {
     let code = || ask(&dns, "b.node.consul.", A).metadata.response_code;
     assert_eq!(code(), NoError);
 
-    let _a = start("a", &["--acl-default-policy", "deny", "--join", &b.gossip]);
+    let _a = start("a", &["--acl-default-policy", "deny", "--plaintext", "--join", &b.gossip]);
     crate::support::eventually("the name is hidden", || (code() == NXDomain).then_some(()));
 }

@@ -5,6 +5,7 @@ mod audit;
 mod client;
 mod databases;
 mod dev;
+mod limits;
 mod pubsub;
 mod rechecks;
 mod refusals;
@@ -108,15 +109,15 @@ fn an_agent_without_a_store_serves_the_keys_of_the_ring() {
     assert!(refusal.starts_with("-NOREPLICAS no quorum, and nothing was changed"), "{refusal}");
     assert!(refusal.contains("b does not") && refusal.contains("c does not"), "{refusal}");
     client.expect(&[
-        ("SET other 1", "-NOREPLICAS no quorum, and nothing was changed"),
-        ("DEL x y", "-NOREPLICAS no quorum, and nothing was changed"),
+        ("SET other 1", "-UNAVAILABLE no quorum, and nothing was changed"),
+        ("DEL x y", "-UNAVAILABLE no quorum, and nothing was changed"),
         ("QUORUM R 4", "-ERR R '4': expected 1 to 3"),
         ("QUORUM R 1", "+OK"),
         ("GET k", "one"),
         ("QUORUM SLOPPY", "+OK"),
         ("QUORUM", "*[n :3 r :2 w :2 quorum sloppy]"),
         ("SET k two", "+OK"),
-        ("FLUSHALL", "-NOREPLICAS"),
+        ("FLUSHALL", "-UNAVAILABLE"),
     ]);
     eventually("one primary", || client.ask("CLUSTER NODES").contains(" 0-16383\n").then_some(()));
     assert_eq!(primaries(&mut client), [true, false]);
@@ -139,7 +140,7 @@ fn in_cluster_mode_an_agent_outside_the_ring_redirects(member: &Agent) {
 fn bad_requests_get_an_error_and_run_nothing() {
     let agent = Agent::start("a", &PORT);
     let mut client = Client::of(&agent);
-    client.expect(&[("GET k", "-NOREPLICAS the store has no layout yet"), ("ECHO 'a b'", "a b")]);
+    client.expect(&[("GET k", "-UNAVAILABLE the store has no layout yet"), ("ECHO 'a b'", "a b")]);
     client.send("*2\r\n$4\r\nECHO\r\n$1800000\r\n");
     assert!(
         client.reply().starts_with("-ERR an argument of 1800000 bytes: expected at most 1572864 ")
@@ -215,14 +216,14 @@ fn tokens_guard_the_port_and_a_reload_revokes_them() {
         ("HELLO 3 AUTH default wrong", "-WRONGPASS"),
         ("AUTH the-read-token", "+OK"),
         ("AUTH wrong", "-WRONGPASS"),
-        ("GET k", "-NOREPLICAS the store has no layout"),
+        ("GET k", "-UNAVAILABLE the store has no layout"),
         ("SET k v", "-NOPERM"),
         ("GETEX k PERSIST", "-NOPERM"),
         ("DEL k l", "-NOPERM"),
     ]);
     assert_eq!(refusals::counted(&agent, false), "");
     assert!(writer.ask("HELLO 3 AUTH anyone the-write-token").starts_with("%[server tidings"));
-    writer.expect(&[("SET k v", "-NOREPLICAS the store has no layout"), ("CLIENT GETNAME", "_")]);
+    writer.expect(&[("SET k v", "-UNAVAILABLE the store has no layout"), ("CLIENT GETNAME", "_")]);
 
     std::fs::write(&file, "read the-write-token\n").unwrap();
     agent.signal("HUP");

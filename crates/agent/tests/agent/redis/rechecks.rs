@@ -126,7 +126,10 @@ fn the_port_of_an_agent_without_a_default_policy_follows_its_cluster() {
     client.expect(&[("PING", "+PONG")]);
 
     for (policy, expected) in [("deny", "-NOAUTH"), ("off", ":0")] {
-        let _a = Agent::start("a", &["--acl-default-policy", policy, "--join", &b.gossip]);
+        let _a = Agent::start(
+            "a",
+            &["--acl-default-policy", policy, "--plaintext", "--join", &b.gossip],
+        );
         eventually(policy, || client.ask("PUBLISH news 1").starts_with(expected).then_some(()));
     }
 }

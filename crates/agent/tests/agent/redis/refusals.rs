@@ -4,7 +4,7 @@ use super::PORT;
 use super::client::Client;
 use crate::support::{Agent, eventually, one_line_failure, run};
 
-const NO_LAYOUT: &str = "-NOREPLICAS the store has no layout";
+const NO_LAYOUT: &str = "-UNAVAILABLE the store has no layout";
 
 /// Each command with its count.
 pub(super) fn counted(agent: &Agent, is_probe: bool) -> String {
@@ -50,7 +50,7 @@ fn after_a_refused_select_no_command_reaches_database_0() {
     let commands = ["GET k", "SET k v", "DEL k l", "GETEX k", "SCAN 0", "DBSIZE"];
     client.expect(&commands.map(|it| (it, not_run)));
     assert_eq!(counted(&agent, false), "SELECT 7");
-    Client::of(&agent).expect(&[("GET k", NO_LAYOUT)]);
+    Client::of(&agent).expect(&[("GET k", "-NOREPLICAS the store has no layout")]);
     client.expect(&[("SELECT 0", "+OK"), ("GET k", NO_LAYOUT)]);
     client.expect(&[("MULTI", NO_LAYOUT), ("SELECT 1", "-ERR"), ("EXEC", "-EXECABORT")]);
     client.expect(&[("GET k", not_run)]);

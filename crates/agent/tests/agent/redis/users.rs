@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 
 use super::client::Client;
-use super::{PORT, command, private_file};
+use super::{PORT, command, lone_store, private_file};
 use crate::support::{Agent, run};
 
 const USERS: &str = "user root on >root-password ~* +@all\n\
@@ -32,7 +32,7 @@ fn a_changed_file_applies_to_open_connections_whole_or_not_at_all() {
     write(&moved);
     root.expect(&[("ACL LOAD", "+OK"), ("ACL SETUSER narrow allkeys", "-ERR unknown subcommand")]);
     narrow
-        .expect(&[("GET mine:k", NO_KEY), ("GET other:k", "-NOREPLICAS the store has no layout")]);
+        .expect(&[("GET mine:k", NO_KEY), ("GET other:k", "-UNAVAILABLE the store has no layout")]);
     narrow.expect(&[("SELECT 1", "-NOPERM"), ("GET other:k", "-ERR not run")]);
 
     write(&USERS.replace(">narrow-password", ">another"));
@@ -40,6 +40,20 @@ fn a_changed_file_applies_to_open_connections_whole_or_not_at_all() {
     narrow.expect(&[("PING", "-NOAUTH"), ("AUTH narrow another", "+OK")]);
     root.expect(&[("PING", "+PONG")]);
     assert!(!agent.log().contains("-password"));
+}
+
+#[test]
+fn the_store_is_not_open_over_http_while_its_port_has_passwords() {
+    let folder = tempfile::tempdir().unwrap();
+    let users = ["--redis-users", &private_file(folder.path(), "users", USERS)];
+    let agent = lone_store(folder.path(), &users);
+    logged_in(&agent, "root").wait_for("SET k secret", "+OK");
+
+    for path in ["store/k", "store/?key=k", "store-backup", "store-conflicts"] {
+        let path = format!("/v1/tidings/{path}");
+        assert_eq!([agent.get(&path).status, agent.put(&path, b"v").status], [403; 2], "{path}");
+    }
+    assert_eq!(agent.put("/v1/kv/k", b"v").status, 200);
 }
 
 #[test]

@@ -99,7 +99,7 @@ fn the_folder_of_each_release_admits_a_further_host() {
 fn the_backup_folder_and_the_export_of_each_release_restore_whole() {
     for dir in fixtures() {
         let dir = dir.path();
-        let flags = "--voter --store --data-dir new --acl-default-policy deny \
+        let flags = "--voter --store --data-dir new --acl-default-policy deny --plaintext \
                      --http-tokens east/hosts/a/tokens";
         let mut command = tidings();
         command.current_dir(dir);

@@ -123,10 +123,7 @@ fn threads_reserve_no_heaps_of_their_own_in_a_limited_address_space() {
 }
 
 fn limited(limit: &str) -> Command {
-    let script = format!(r#"ulimit {limit} && exec "$0" "$@""#);
-    let mut command = Command::new("sh");
-    command.args(["-c", &script, env!("CARGO_BIN_EXE_tidings")]);
-    command
+    crate::support::tidings_under(&format!("ulimit {limit}"))
 }
 
 /// Limits a running agent to so many bytes beyond those that it uses now.

@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tidings::services::Instance;
 use tidings::{Members, NodeId, Owners};
@@ -17,8 +18,8 @@ const HOW_TO_RUN: &str = "nobody runs it, so it keeps its registered status: to 
 const UNATTENDED: &str = "no administrator is there to run it, so it keeps its last status";
 
 /// The checkers as they are during one request.
-pub(super) struct Panel<'a> {
-    app: &'a App,
+pub(super) struct Panel {
+    app: Arc<App>,
     members: Members,
     /// It copies all agents, and most requests concern no external node.
     choice: OnceCell<Owners>,
@@ -27,9 +28,9 @@ pub(super) struct Panel<'a> {
 /// Checkers by name, each with the status that it has published.
 type Votes = BTreeMap<String, (NodeId, &'static str)>;
 
-impl<'a> Panel<'a> {
-    pub(super) fn new(app: &'a App) -> Panel<'a> {
-        Panel { app, members: app.node.members(), choice: OnceCell::new() }
+impl Panel {
+    pub(super) fn new(app: Arc<App>) -> Panel {
+        Panel { members: app.node.members(), app, choice: OnceCell::new() }
     }
 
     /// Adds the checkers or the advice to each check, and returns the agents that have the outputs.

@@ -114,7 +114,7 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
     let free_bytes = app.free_space.bytes().await;
     let settings = app.restart.facts.borrow().clone();
     let mirror_alarm = app.registrar.mirror_alarm();
-    let unpublished_results = app.checker.unpublished();
+    let (service_file_flaw, checker) = (app.registrar.file_flaw(), app.checker.own_facts());
     let store = app.node.store().report().and_then(|report| report.condition.0);
     let own = app.node.query(move |view, _| Own {
         name: view.me().name,
@@ -136,7 +136,8 @@ async fn own_facts(app: &App) -> Result<Facts, ApiError> {
         signed_lag: signed_lag(view),
         writers_waited: view.writers_waited(),
         mirror_alarm,
-        unpublished_results,
+        service_file_flaw,
+        checker,
         room: super::room::facts(view),
         ..Own::default()
     });

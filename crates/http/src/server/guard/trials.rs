@@ -41,9 +41,15 @@ pub(super) fn request(bytes: &[u8]) -> Option<Parts> {
 
 fn passes(request: &Parts, tokens: Option<&str>) -> bool {
     let tokens = tokens.map(|text| Tokens::parse(text).expect("the tokens are valid"));
-    Guard { hosts: vec![LISTED.to_owned()], takes_short_names: false, tokens, file: None }
-        .check(request)
-        .is_ok()
+    Guard {
+        hosts: vec![LISTED.to_owned()],
+        takes_short_names: false,
+        tokens,
+        file: None,
+        guards_store: false,
+    }
+    .check(request)
+    .is_ok()
 }
 
 /// A browser shows a page with this host only if the user asked for this agent.

@@ -58,7 +58,7 @@ const MEMORY_PER_THREAD: usize = 128 << 20;
 impl Workers {
     pub(crate) fn for_all_cores() -> Arc<Workers> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Workers::new(memory::share(MEMORY_PER_THREAD, cores).max(1))
+        Workers::new((memory::limit() / MEMORY_PER_THREAD).clamp(1, cores))
     }
 
     fn new(cores: usize) -> Arc<Workers> {

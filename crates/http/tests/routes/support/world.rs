@@ -94,6 +94,7 @@ pub(crate) fn load(name: &str, flags: &[&str]) -> Loaded {
     let seeds = matches.remove_many("join").into_iter().flatten().collect();
     let mut loaded = config::load(&flags::Agent::from_arg_matches(&matches).unwrap()).unwrap();
     loaded.settings.join = seeds;
+    loaded.settings.plaintext |= loaded.settings.keyring_warning().is_some();
     // The default lies in the home of whoever runs the tests.
     if loaded.default_data_dir().is_some() {
         loaded.settings.data_dir = None;

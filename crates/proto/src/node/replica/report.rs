@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::base::shares;
 use crate::base::time::Time;
 use crate::config::Config;
 use crate::dissemination::events::RECENT_MAX;
@@ -64,7 +65,7 @@ impl Replica {
             Usage::of("event senders", self.events.origins(), limits::EVENT_ORIGINS_MAX),
             Usage::of("events waiting", waiting, 9 * limits::EVENTS_WAITING_MAX),
             Usage::of("events kept", kept, limits::EVENTS_KEPT_MAX),
-            Usage::of("bytes of events", self.events.kept_bytes(), limits::EVENTS_KEPT_BYTES_MAX),
+            Usage::of("bytes of events", self.events.kept_bytes(), shares::EVENTS.bytes()),
             Usage::of(
                 "incomplete events",
                 self.incomplete_events.count(),

@@ -178,7 +178,7 @@ impl Replica {
 
     fn growth_by(&self, keyspace: &str, writes: &[(Vec<u8>, Option<Vec<u8>>)]) -> Growth {
         let mut growth = Growth::default();
-        for (key, value) in writes {
+        for (key, value) in writes.iter().filter(|(key, _)| !memory::is_acl_delete(keyspace, key)) {
             let stored = self.store.find(keyspace, key).map(|kept| &kept.entry);
             let before = stored.filter(|entry| entry.is_live());
             if let Some(value) = value {

@@ -23,7 +23,9 @@ pub(super) async fn ask(
     let (addr, service) = target.split_once('/').unwrap_or((target, ""));
     let stream = dialer.connect(addr, tls.map(Tls::verification), &["h2"]).await?;
     let scheme = if tls.is_some() { "https" } else { "http" };
-    let (health, text) = match call(stream, &format!("{scheme}://{addr}"), service).await {
+    // An ingress routes by the authority, for which Consul sends the server name.
+    let authority = tls.and_then(|tls| tls.server_name.as_deref()).unwrap_or(addr);
+    let (health, text) = match call(stream, &format!("{scheme}://{authority}"), service).await {
         Ok(SERVING) => (Health::Passing, "SERVING".to_owned()),
         Ok(2) => (Health::Critical, "NOT_SERVING".to_owned()),
         Ok(3) => (Health::Critical, "SERVICE_UNKNOWN".to_owned()),

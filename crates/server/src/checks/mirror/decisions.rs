@@ -310,6 +310,13 @@ impl Mirror {
         worst.or(is_resuming.then_some(Health::Passing))
     }
 
+    /// The critical checks of Consul's node, as they apply to this instance.
+    pub(in crate::checks) fn failing_node_checks(&self, id: &str) -> impl Iterator<Item = &Check> {
+        let checks = self.instances.get(id).into_iter().flat_map(|it| it.checks.values());
+        let of_node = checks.filter(|it| it.scope == Scope::Node).map(|it| &it.check);
+        of_node.filter(|check| check.health == Health::Critical)
+    }
+
     /// By id, without checks.
     pub(in crate::checks) fn services(&self) -> impl Iterator<Item = &Service> {
         self.instances.values().map(|instance| &instance.service)

@@ -42,6 +42,12 @@ pub enum Outcome {
     Invalid,
 }
 
+/// Whether a Consul agent has a setting or a block of settings with this name.
+pub(crate) fn is_setting(name: &str) -> bool {
+    let name = name.to_lowercase();
+    rules::find(&name).is_some() || BLOCKS.contains(&name.as_str())
+}
+
 /// Whether a document has settings of a Consul agent besides services and checks.
 pub fn has_settings(document: &Value) -> bool {
     let is_setting = |(key, _): &(String, &Value)| {

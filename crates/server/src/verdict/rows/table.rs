@@ -593,6 +593,13 @@ rows! {
         cost: "lookups may find fewer instances",
         remedy: "run `tidings why --service NAME` to see the checks",
     }
+    SERVICE_FIELD_UNKNOWN = "service_field_unknown", Warning, Announced, Own, Nodes {
+        title: "a service file has a field that is not understood",
+        cost: "the field has no effect, a reload fails, and its service is critical if it has no \
+            check",
+        remedy: "correct or remove each field that `tidings validate` names, and run `tidings \
+            reload`",
+    }
     EXTERNAL_CHECKS_UNATTENDED = "external_checks_unattended", Warning, SeenByAll, Own, Nodes {
         title: "no administrator is there to run the external checks",
         cost: "they keep their last status, so a dead service can stay in lookups",
@@ -610,6 +617,12 @@ rows! {
         cost: "the status of some checks may not follow their results",
         remedy: "add agents that can run them, which with signatures are administrators, or \
             deregister checks",
+    }
+    EXTERNAL_CHECKER_ABSTAINS = "external_checker_abstains", Warning, Announced, Own, Nodes {
+        title: "an agent lacks root certificates, files or memory for external checks",
+        cost: "other checkers decide alone, and if none can probe, the status does not change",
+        remedy: "install root certificates, raise the agent's limits of open files and memory, or \
+            shorten the `Timeout` of the checks whose targets hang",
     }
     QUERY_DUPLICATE = "query_duplicate", Warning, SeenByAll, Own, Queries {
         title: "several prepared queries have the same name",

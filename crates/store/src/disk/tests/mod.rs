@@ -125,7 +125,7 @@ fn commits_far_larger_than_a_memtable_never_stall() {
 
 #[test]
 fn a_full_cache_takes_in_three_hundred_thousand_hot_keys() {
-    let (mut cache, value) = (cache::Cache::new(view::RECENT_BYTES), [0; 121]);
+    let (mut cache, value) = (cache::Cache::new(64 << 20), [0; 121]);
     let mut misses = |keys: std::ops::Range<u32>| {
         let keys = keys.map(|key| Bytes::from(key.to_le_bytes().repeat(5)));
         keys.filter(|key| {

@@ -24,6 +24,10 @@ pub struct Checkers {
     unsettled: BTreeSet<Vec<u8>>,
     /// Rises when the candidates or the definitions change.
     revision: u64,
+    /// Rises when a combined status changes.
+    status_revision: u64,
+    /// The combined statuses from before a restart, by fingerprint, until their checks are read.
+    pub(super) restored: BTreeMap<u64, Health>,
     /// The node has synced with its cluster, so it has heard the checkers.
     has_joined: bool,
 }
@@ -70,6 +74,11 @@ impl Checkers {
         self.checks.get(&check.key).filter(|it| it.check.digest == check.digest)?.combined
     }
 
+    /// Those of all checks, by their fingerprints.
+    pub fn last_statuses(&self) -> BTreeMap<u64, Health> {
+        self.checks.values().filter_map(|it| Some((it.check.fingerprint(), it.combined?))).collect()
+    }
+
     /// Whether so many checkers refuse the check that the others cannot make it critical.
     pub fn is_refused(&self, check: &DefinedCheck) -> bool {
         let outcomes = self.outcomes(check);
@@ -79,6 +88,14 @@ impl Checkers {
 
     pub(in crate::services) fn revision(&self) -> u64 {
         self.revision
+    }
+
+    pub(in crate::services) fn status_revision(&self) -> u64 {
+        self.status_revision
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.checks.keys().map(Vec::as_slice)
     }
 
     pub(super) fn candidates(&self) -> impl Iterator<Item = NodeId> {
@@ -126,7 +143,12 @@ impl Checkers {
             combined: None,
         });
         tracked.registered = check.health;
+        let before = tracked.combined;
+        if !self.restored.is_empty() {
+            tracked.combined = before.or(self.restored.remove(&tracked.check.fingerprint()));
+        }
         tracked.combined = self.combine(&tracked);
+        self.status_revision += u64::from(tracked.combined != before);
 
         // A restarted node has the registration on its disk, but would offer a dead service by it.
         let initial = if self.has_joined { check.health } else { Health::Critical };
@@ -136,7 +158,9 @@ impl Checkers {
     }
 
     pub(super) fn remove_check(&mut self, node: &str, id: &str) {
-        self.revision += u64::from(self.checks.remove(&Part::Check(id).key(node)).is_some());
+        let was_known = u64::from(self.checks.remove(&Part::Check(id).key(node)).is_some());
+        self.revision += was_known;
+        self.status_revision += was_known;
     }
 
     /// Returns the keys of the checks that may change.
@@ -155,19 +179,26 @@ impl Checkers {
                 changed.push(key);
             }
         }
+        self.status_revision += changed.len() as u64;
         changed
     }
 
     fn combine(&self, tracked: &Tracked) -> Option<Health> {
-        // 1. Each result is a vote. A refusal votes for the registered status.
-        let outcomes = self.outcomes(&tracked.check).into_iter();
-        let mut votes = Vec::from_iter(outcomes.map(|(_, outcome)| outcome.health()));
+        // 1. Each result is a vote. A refusal votes for the registered status. Those who abstain
+        //    give up their seats if any checker can probe, or two of them would outvote it.
+        let mut outcomes = self.outcomes(&tracked.check);
+        let reported = outcomes.len();
+        if outcomes.iter().any(|(_, it)| matches!(it, CheckOutcome::Ran(_))) {
+            outcomes.retain(|(_, it)| !matches!(it, CheckOutcome::Abstained(_)));
+        }
+        let seats = self.seats().saturating_sub(reported - outcomes.len());
+        let mut votes = Vec::from_iter(outcomes.iter().map(|(_, outcome)| outcome.health()));
 
         // 2. A missing result votes for the last status. Otherwise a checker behind a firewall would
         //    decide alone whenever it is the first to report. The registered status is too old to
         //    break a tie.
         if tracked.combined.is_some() || votes.len() < 2 {
-            votes.resize(votes.len().max(self.seats()), tracked.combined);
+            votes.resize(votes.len().max(seats), tracked.combined);
         }
 
         // 3. The median wins, and the better one if there are two.

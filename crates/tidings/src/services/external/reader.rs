@@ -14,7 +14,7 @@ use super::{EXTERNAL_KEYSPACE, queries};
 use crate::services::catalog::{Catalog, Update};
 use crate::services::creation;
 use crate::services::packed::PackedService;
-use crate::services::record::{Check, Service};
+use crate::services::record::{Check, Health, Service};
 
 #[derive(Debug, Default)]
 pub(in crate::services) struct Externals {
@@ -55,6 +55,11 @@ impl Externals {
             changed.extend(self.checkers.on_joined());
         }
         self.changed.extend(changed.into_iter().map(Arc::<[u8]>::from));
+    }
+
+    pub(in crate::services) fn restore_statuses(&mut self, statuses: BTreeMap<u64, Health>) {
+        self.checkers.restored = statuses;
+        self.changed.extend(self.checkers.keys().map(Arc::from));
     }
 
     pub(in crate::services) fn restart_results(&mut self, view: &View<'_>) {

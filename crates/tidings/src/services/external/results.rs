@@ -38,6 +38,8 @@ pub enum CheckOutcome {
     Ran(Health),
     /// The definition is invalid, or its target is one that no agent probes.
     Refused,
+    /// It lacks something that the probe needs. This is the last status, if it knows one.
+    Abstained(Option<Health>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +67,11 @@ impl DefinedCheck {
         }
     }
 
+    /// Of its node, its id and its definition. Agents store it.
+    pub(super) fn fingerprint(&self) -> u64 {
+        content_address(&[&self.key[..], &self.digest.to_le_bytes()].concat()) as u64
+    }
+
     /// The member key under which a checker publishes its result.
     pub fn result_key(&self) -> Vec<u8> {
         [PREFIX, &self.key].concat()
@@ -73,16 +80,19 @@ impl DefinedCheck {
     /// The value of that key.
     pub fn result(&self, outcome: CheckOutcome) -> Vec<u8> {
         let code = outcome.health().map_or(REFUSED, |health| health as u8);
-        [&[VERSION, code][..], &self.digest.to_le_bytes()].concat()
+        let mut bytes = [&[VERSION, code][..], &self.digest.to_le_bytes()].concat();
+        bytes.extend(matches!(outcome, CheckOutcome::Abstained(_)).then_some(ABSTAINS));
+        bytes
     }
 }
 
 impl CheckOutcome {
-    /// `None` for a refusal.
+    /// `None` stands for the registered status.
     pub fn health(self) -> Option<Health> {
         match self {
             CheckOutcome::Ran(health) => Some(health),
             CheckOutcome::Refused => None,
+            CheckOutcome::Abstained(last) => last,
         }
     }
 }
@@ -95,7 +105,11 @@ impl CheckerResult {
             REFUSED => CheckOutcome::Refused,
             _ => CheckOutcome::Ran(Health::decode(&mut Reader::new(&[code])).ok()?),
         };
-        Some(CheckerResult { digest: u64::from_le_bytes(*rest.first_chunk()?), outcome })
+        let (digest, outcome) = match rest.split_first_chunk()? {
+            (digest, [ABSTAINS, ..]) => (digest, CheckOutcome::Abstained(outcome.health())),
+            (digest, _) => (digest, outcome),
+        };
+        Some(CheckerResult { digest: u64::from_le_bytes(*digest), outcome })
     }
 }
 
@@ -151,6 +165,8 @@ fn is_candidate(view: &View<'_>, member: &Member) -> bool {
 const PREFIX: &[u8] = b".check/";
 const VERSION: u8 = 1;
 /// The lower codes are those of [`Health`].
+/// It follows the digest.
+const ABSTAINS: u8 = 1;
 const REFUSED: u8 = 3;
 
 #[cfg(test)]
@@ -170,6 +186,11 @@ mod tests {
             assert_eq!((bytes.len(), &bytes[..2]), (11, &[1, code][..]));
             let expected = CheckerResult { digest: check.digest, outcome };
             assert_eq!(CheckerResult::decode(&bytes), Some(expected));
+
+            let abstention = CheckOutcome::Abstained(outcome.health());
+            let marked = [&bytes[..10], &[1]].concat();
+            assert_eq!(check.result(abstention), marked);
+            assert_eq!(CheckerResult::decode(&marked).map(|it| it.outcome), Some(abstention));
         }
     }
 

@@ -1,7 +1,12 @@
 //! Runs the checks of the external nodes for which this agent is a checker, and publishes each change
 //! of their results. The outputs stay here.
 
+mod slots;
+mod statuses;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,15 +15,19 @@ use tidings::errors::CommandError;
 use tidings::services::{CheckOutcome, DefinedCheck, Health};
 use tidings::{Error, Node};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use self::slots::Slots;
+pub use super::attempt::{Attempt, NoResult};
 use super::clock::Clock;
+use super::room::PROBE_BYTES;
 use super::runner::first_wait;
 use super::{CheckDefinition, Registrar, Source, cut};
 use crate::api::services::CheckResult;
 use crate::document::Fields;
+use crate::memory;
 use crate::outbound::Targets;
-use crate::verdict::facts::ExternalChecks;
+use crate::verdict::facts::{ExternalChecks, OwnChecks};
 
 /// This agent's part in the checks of external nodes.
 #[derive(Debug)]
@@ -26,9 +35,6 @@ pub struct Checker {
     node: Node,
     latest: Mutex<BTreeMap<Arc<DefinedCheck>, Latest>>,
 }
-
-/// The health and the output of one probe, or why it was refused.
-pub type Attempt = Result<(Health, String), String>;
 
 #[derive(Debug)]
 struct Latest {
@@ -40,21 +46,29 @@ struct Latest {
 }
 
 impl Checker {
-    pub fn new(node: Node) -> Arc<Checker> {
+    /// Also gives the catalog the statuses from before a restart, and stores their changes.
+    pub async fn new(node: Node, data_dir: Option<&Path>) -> Arc<Checker> {
+        if let Some(dir) = data_dir {
+            statuses::keep(&node, dir).await;
+        }
         Arc::new(Checker { node, latest: Mutex::default() })
     }
 
-    /// Runs its checks on the same thread as those of this agent's own services.
-    pub fn start(self: &Arc<Checker>, registrar: &Registrar) {
+    /// Runs its checks on the same thread as those of this agent's own services. They open at
+    /// most so many `files`.
+    pub fn start(self: &Arc<Checker>, registrar: &Registrar, files: usize) {
+        // A probe tries IPv4 and IPv6 side by side.
+        let at_once = (files / 2).min(memory::EXTERNAL_PROBES.bytes() / PROBE_BYTES);
         let clock = Arc::clone(&registrar.clock);
         let probe = move |check| attempt(Arc::clone(&clock), check);
-        registrar.runners.spawn(Arc::clone(self).run(probe));
+        registrar.runners.spawn(Arc::clone(self).run(at_once, probe));
     }
 
     /// Starts and ends checks as they are assigned, until the node stops. Tests without sockets bring
     /// a `probe` of their own.
     pub async fn run<F: Future<Output = Attempt> + Send + 'static>(
         self: Arc<Checker>,
+        at_once: usize,
         probe: impl Fn(Arc<CheckDefinition>) -> F + Clone + Send + 'static,
     ) {
         // Before the join, this agent would take itself for the only checker. The query ends that
@@ -63,6 +77,7 @@ impl Checker {
             return; // the node has ended
         }
 
+        let slots = Arc::new(Slots::new(at_once));
         let mut assignments = self.node.catalog().follow_assignments();
         let mut running = BTreeMap::<Arc<DefinedCheck>, JoinHandle<()>>::new();
         loop {
@@ -72,7 +87,9 @@ impl Checker {
                 self.end(&check, task).await;
             }
             for check in assigned {
-                let repeat = |check: &_| Arc::clone(&self).repeat(Arc::clone(check), probe.clone());
+                let repeat = |check: &_| {
+                    Arc::clone(&self).repeat(Arc::clone(check), Arc::clone(&slots), probe.clone())
+                };
                 running.entry(check).or_insert_with_key(|check| tokio::spawn(repeat(check)));
             }
 
@@ -109,9 +126,18 @@ impl Checker {
         }
     }
 
-    /// How many results this agent has had no room to publish.
-    pub fn unpublished(&self) -> usize {
-        self.locked().values().filter(|latest| !latest.is_published).count()
+    pub fn own_facts(&self) -> OwnChecks {
+        let latest = self.locked();
+        let abstentions =
+            latest.values().filter(|it| matches!(it.outcome, CheckOutcome::Abstained(_)));
+        OwnChecks {
+            unpublished: latest.values().filter(|latest| !latest.is_published).count(),
+            shortages: abstentions.map(|latest| latest.output.clone()).collect(),
+        }
+    }
+
+    fn last_status(&self, check: &DefinedCheck) -> Option<Health> {
+        self.node.catalog().checkers(|all| all.last_status(check))
     }
 
     fn assigned(&self) -> BTreeSet<Arc<DefinedCheck>> {
@@ -130,16 +156,18 @@ impl Checker {
     async fn repeat<F: Future<Output = Attempt>>(
         self: Arc<Checker>,
         check: Arc<DefinedCheck>,
+        slots: Arc<Slots>,
         probe: impl Fn(Arc<CheckDefinition>) -> F,
     ) {
         let definition = match read(&check.definition) {
             Ok(Some(definition)) => Arc::new(definition),
             Ok(None) => return,
-            Err(why) => return self.note(&check, Err(why)).await,
+            Err(why) => return self.note(&check, Err(NoResult::Refused(why))).await,
         };
 
         // A first probe can take long, and the other checkers may restart meanwhile.
-        if let Some(status) = self.node.catalog().checkers(|all| all.last_status(&check)) {
+        let mut last = self.last_status(&check);
+        if let Some(status) = last {
             self.note(&check, Ok((status, "the last status, until the first result".to_owned())))
                 .await;
         }
@@ -148,7 +176,19 @@ impl Checker {
         let mut due = Instant::now() + first_wait(&name, definition.interval);
         loop {
             sleep_until(due).await;
+            // It keeps its place in the queue while it abstains.
+            let mut waiting = pin!(slots.take(last));
+            let slot = match timeout(definition.interval, &mut waiting).await {
+                Ok(slot) => slot,
+                Err(_) => {
+                    self.note(&check, Err(NoResult::Shortage(slots.shortage()))).await;
+                    waiting.await
+                }
+            };
+
             let attempt = probe(Arc::clone(&definition)).await;
+            drop(slot);
+            last = attempt.as_ref().map_or(last, |(health, _)| Some(*health));
             self.note(&check, attempt).await;
             due = (due + definition.interval).max(Instant::now());
         }
@@ -157,16 +197,19 @@ impl Checker {
     async fn note(&self, check: &Arc<DefinedCheck>, attempt: Attempt) {
         let (outcome, output) = match attempt {
             Ok((health, output)) => (CheckOutcome::Ran(health), output),
-            Err(why) => (CheckOutcome::Refused, why),
+            Err(NoResult::Refused(why)) => (CheckOutcome::Refused, why),
+            // If all checkers abstain, a new member learns the last status from them.
+            Err(NoResult::Shortage(why)) => (CheckOutcome::Abstained(self.last_status(check)), why),
         };
 
         // The node sends nothing if the key has that value already.
-        let written = self.node.member_keys().set(check.result_key(), check.result(outcome)).await;
+        let result = (check.result_key(), Some(check.result(outcome)));
+        let written = self.node.member_keys().write([result]).await;
         // Any other error means that the node is leaving, and its results go with it.
         let is_published = !matches!(written, Err(Error::Refused(CommandError::Full { .. })));
 
-        let latest =
-            Latest { at_ms: crate::os::unix_ms(), outcome, output: cut(output), is_published };
+        let (at_ms, output) = (crate::os::unix_ms(), cut(output));
+        let latest = Latest { at_ms, outcome, output, is_published };
         self.locked().insert(Arc::clone(check), latest);
     }
 
@@ -191,7 +234,11 @@ pub fn is_probe(definition: &str) -> bool {
 
 /// How the API names an outcome.
 pub fn status_of(outcome: CheckOutcome) -> &'static str {
-    outcome.health().map_or("refused", Health::as_str)
+    match outcome {
+        CheckOutcome::Ran(health) => health.as_str(),
+        CheckOutcome::Refused => "refused",
+        CheckOutcome::Abstained(_) => "abstains",
+    }
 }
 
 /// `None` if the definition has no HTTP, TCP or gRPC target.
@@ -219,7 +266,7 @@ async fn attempt(clock: Arc<Clock>, check: Arc<CheckDefinition>) -> Attempt {
     if matches!(result, Ok((Health::Critical, _))) && clock.paused() > paused {
         result = check.attempt(Targets::Routable).await; // the pause can be the reason
     }
-    result.map_err(|refused| refused.to_string())
+    result
 }
 
 const FIELDS: [&str; 12] = [
@@ -253,6 +300,7 @@ mod tests {
             (r#"{"grpc": "db:1", "interval": "1ms", "TTL": "5s"}"#, Some(("grpc", 1))),
             (r#"{"HTTP": "http://db", "Interval": 5000000000, "Args": ["x"]}"#, Some(("http", 5))),
             (r#"{"ScriptArgs": ["true"], "Interval": "1s"}"#, None),
+            (r#"{"TCP": "db:1", "Interval": 2000000000.0, "Timeout": 1e9}"#, Some(("tcp", 2))),
             (r#"{"TTL": "5s"}"#, None),
         ] {
             let found =
