@@ -50,7 +50,7 @@ def tidings(size: int, files: dict[str, str], has_acl: bool = True) -> list[Serv
     settings: dict[str, Any] = {**files, "profile": "lan"}
     if has_acl:
         tokens = management_file(Path("tokens"), MANAGEMENT)
-        settings |= {"acl_default_policy": "deny", "http_tokens": tokens}
+        settings |= {"acl_default_policy": "deny", "http_tokens": tokens, "flags": ["--plaintext"]}
     first, servers = None, []
     for number in range(size):
         https = f"127.0.0.1:{free_port()}"
