@@ -6,6 +6,7 @@ Traefik goes on following a service beside all those that the agent has accepted
 import http.server
 import json
 import random
+import re
 import threading
 from collections import Counter
 from collections.abc import Iterator
@@ -18,6 +19,16 @@ from .clients import Backend, Traefik
 
 ROUNDS, CASES = 5, 400
 VALUES = ["7", "true", "x", "", 7, 1.5, True, None, [], ["x"], [7], {}, {"k": "v"}, {"k": 7}]
+# The rows of docs/reference/consul.md, with what only Tidings accepts, and what only it refuses.
+LENIENT = {
+    "Lenient registration: empty": r'=(""|null|\[]|{})$',
+    "Lenient registration: text": r'\.(Port|Passing|Warning)="7"|(Override|Verify)="true"',
+    "Lenient registration: metadata and headers": r"Meta\b|Check\.Header",
+}
+STRICT = {
+    "Unknown fields": r'=misspelt|(Connect|Proxy|Definition|Gateway)={"k"',
+    "Invalid values": r"\.(HTTP|Interval|Timeout|Status)=|Meta\.k=null",
+}
 
 
 def registrations(name: str) -> dict[str, Any]:
@@ -55,7 +66,7 @@ def verdict(address: str, route: str, body: object) -> bool:
 
 
 def compare(consul: str, agent: Agent, name: str) -> str:
-    """Returns the kind of the outcome. docs/reference/consul.md names each difference."""
+    """Returns the kind of the outcome."""
     route, body = random.choice(list(registrations(name).items()))
     path, parent, field = random.choice(list(fields(body)))
     is_misspelt = random.random() < 0.2
@@ -67,16 +78,19 @@ def compare(consul: str, agent: Agent, name: str) -> str:
     theirs, ours = verdict(consul, route, body), verdict(agent.http, route, body)
     if theirs == ours:
         return "both accept" if ours else "both refuse"
-    if is_misspelt and theirs:
-        return "Unknown fields"
-    return f"UNLISTED: {route} {path} = {parent.get(field, 'misspelt')!r}: accepted: {ours}"
+    case = f"{path}={'misspelt' if is_misspelt else json.dumps(parent[field])}"
+    for row, pattern in (LENIENT if ours else STRICT).items():
+        if re.search(pattern, case):
+            return row
+    return f"UNLISTED: {route} {case}: accepted: {ours}"
 
 
 def start_consul() -> str:
     port = free_port()
     ports = {"http": port, "dns": -1, "serf_wan": -1, "serf_lan": free_port()}
     settings = {"server": True, "bootstrap": True, "bind_addr": "127.0.0.1"}
-    Process("consul", real_consul.command(Path.cwd(), settings | {"ports": ports}))
+    process = Process("consul", real_consul.command(Path.cwd(), settings | {"ports": ports}))
+    wait("Consul listens", lambda: "Consul agent running" in process.log.read_text())
     address = f"127.0.0.1:{port}"
     wait("Consul has a leader", lambda: verdict(address, "kv/ready", 1))
     return address
