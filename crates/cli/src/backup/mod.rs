@@ -148,9 +148,11 @@ pub(crate) fn fill(agent: &Client, file: &Path) -> Result<(), Failure> {
     restore::restore(agent, &route, file, &Selection::new(None, None), false).map(drop)
 }
 
-/// Whether the agent has a key, a flag or a policy that a restore could replace.
+/// Whether an agent without a Raft log has a key, a flag or a policy that a restore could replace.
 pub(crate) fn has_data(agent: &Client) -> Result<bool, Failure> {
-    let (records, _) = Source::default().download(agent, &Selection::new(None, None))?;
+    // A survivor may just have told it of a lost log, whose strong keys nobody can read.
+    let source = Source { gossip_only: true, ..Source::default() };
+    let (records, _) = source.download(agent, &Selection::new(None, None))?;
     for record in records {
         if !matches!(record?, Record::Keyspace(keyspace) if matches!(keyspace.policy(), Ok(None))) {
             return Ok(true);
