@@ -32,14 +32,15 @@ STRICT = {
 
 
 def registrations(name: str) -> dict[str, Any]:
-    probe = {"HTTP": "http://127.0.0.1:1/", "Header": {"A": ["b"]}, "Method": "GET"}
+    probe: dict[str, Any] = {"HTTP": "http://127.0.0.1:1/", "Header": {"A": ["b"]}, "Method": "GET"}
     probe |= {"Interval": "1h", "Timeout": "1s", "TLSSkipVerify": True}
     service = {"ID": name, "Tags": ["t"], "Port": 80, "Address": "192.0.2.1", "Meta": {"k": "v"}}
     service |= {"Weights": {"Passing": 2, "Warning": 1}, "EnableTagOverride": True}
     service["TaggedAddresses"] = {"lan": {"Address": "192.0.2.2", "Port": 81}}
     upstream = {"DestinationName": "db", "LocalBindPort": 1, "MeshGateway": {"Mode": "local"}}
     proxy = {"DestinationServiceName": "other", "LocalServicePort": 1, "Upstreams": [upstream]}
-    kind = random.choice([{"Connect": {"Native": True}}, {"Kind": "connect-proxy", "Proxy": proxy}])
+    native: dict[str, Any] = {"Connect": {"Native": True}}
+    kind = random.choice([native, {"Kind": "connect-proxy", "Proxy": proxy}])
     check = {"Name": "c", "Status": "passing", "Notes": "n"}
     return {
         "agent/service/register": {"Name": name, **service, **kind, "Check": check | probe},
@@ -62,7 +63,7 @@ def fields(value: Any, path: str = "") -> Iterator[tuple[str, dict[str, Any], st
 
 
 def verdict(address: str, route: str, body: object) -> bool:
-    return request(address, "PUT", f"/v1/{route}", json.dumps(body))[0] == 200
+    return bool(request(address, "PUT", f"/v1/{route}", json.dumps(body))[0] == 200)
 
 
 def compare(consul: str, agent: Agent, name: str) -> str:

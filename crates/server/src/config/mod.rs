@@ -194,7 +194,7 @@ impl Loaded {
         let doubt = |(key, name): (&str, &String)| {
             format!("{}: {key} = {name:?}: the spaces are part of the name", self.origin(key))
         };
-        let others = signatures::warning(self).into_iter().chain(self.settings.keyring_warning());
+        let others = signatures::warning(self).chain(self.settings.keyring_warning());
         stray.map(doubt).chain(self.file_doubts()).chain(others).collect()
     }
 
