@@ -33,6 +33,17 @@ fn race(clients: &mut [Client], rng: &mut Rng) {
     assert_eq!(clients[0].ask("GET x"), clients[0].ask("GET y"));
 }
 
+/// The name of the first member of the ring, and clients of the other agents that have raced once.
+fn beside_the_coordinator(agents: &[Agent], rng: &mut Rng) -> (String, Vec<Client>) {
+    let ring = agents[0].node.ring().current().unwrap();
+    let first = ring.read_layout().members()[0].name.to_string();
+    let others = agents.iter().filter(|it| it.node.name() != first);
+    let mut clients = Vec::from_iter(others.map(Agent::connect));
+    agents[0].network().set_delay(Duration::ZERO..=Duration::from_millis(5));
+    race(&mut clients, rng);
+    (first, clients)
+}
+
 #[test]
 fn concurrent_writes_at_several_agents_leave_no_mixture() {
     let [a, b, _c, outsider] = &cluster();
@@ -45,13 +56,9 @@ fn concurrent_writes_at_several_agents_leave_no_mixture() {
 
 #[test]
 fn another_member_coordinates_when_the_first_one_falls_silent() {
-    let [a, b, c, outsider] = &cluster();
-    let first = a.node.ring().current().unwrap().read_layout().members()[0].name.clone();
-    let others = [a, b, c, outsider].into_iter().filter(|it| it.node.name() != &*first);
-    let mut clients = Vec::from_iter(others.map(Agent::connect));
-    a.network().set_delay(Duration::ZERO..=Duration::from_millis(5));
+    let agents @ [a, ..] = &cluster();
     let mut rng = Rng::from_u64(1);
-    race(&mut clients, &mut rng);
+    let (first, mut clients) = beside_the_coordinator(agents, &mut rng);
 
     a.network().partition([&*first]);
     let began = Instant::now();
@@ -66,21 +73,22 @@ fn another_member_coordinates_when_the_first_one_falls_silent() {
 
 #[test]
 fn an_agent_returns_to_the_first_member_as_soon_as_that_answers() {
-    let [a, b, c, outsider] = &cluster();
-    let first = a.node.ring().current().unwrap().read_layout().members()[0].name.clone();
-    let others = [a, b, c, outsider].into_iter().filter(|it| it.node.name() != &*first);
-    let mut clients = Vec::from_iter(others.map(Agent::connect));
-    a.network().set_delay(Duration::ZERO..=Duration::from_millis(5));
+    let agents @ [a, ..] = &cluster();
     let mut rng = Rng::from_u64(1);
-    race(&mut clients, &mut rng);
+    let (first, mut clients) = beside_the_coordinator(agents, &mut rng);
 
-    // Only one of the agents notices it.
-    a.network().partition([&*first]);
-    clients[0].check("MSET x 1 y 1 -> +OK");
-    a.network().heal();
-    sleep(Duration::from_millis(500));
+    for _ in 0..10 {
+        // Only one of the agents notices the silence.
+        a.network().partition([&*first]);
+        clients[0].send("MSET x 1 y 1\r\n");
+        sleep(Duration::from_millis(600));
+        a.network().heal();
+        assert_eq!(clients[0].reply(), "+OK");
+        sleep(Duration::from_millis(300));
 
-    for _ in 0..50 {
-        race(&mut clients, &mut rng);
+        for _ in 0..30 {
+            race(&mut clients, &mut rng);
+        }
+        sleep(Duration::from_secs(10));
     }
 }
