@@ -150,7 +150,7 @@ pub(crate) fn fill(agent: &Client, file: &Path) -> Result<(), Failure> {
 
 /// Whether an agent without a Raft log has a key, a flag or a policy that a restore could replace.
 pub(crate) fn has_data(agent: &Client) -> Result<bool, Failure> {
-    // A survivor may just have told it of a lost log, whose strong keys nobody can read.
+    // The record of a lost log may just have arrived, and nobody can read its strong keys.
     let source = Source { gossip_only: true, ..Source::default() };
     let (records, _) = source.download(agent, &Selection::new(None, None))?;
     for record in records {

@@ -1,4 +1,4 @@
-//! Tells the errors that say nothing about a server from those that do.
+//! Recognises the errors that come from a shortage at this agent, and not from the server.
 
 use std::error::Error;
 use std::{fmt, io};

@@ -69,7 +69,9 @@ async fn keep_saving(node: Node, path: PathBuf, mut stored: Statuses) {
             tokio::time::sleep(PAUSE).await;
             continue;
         }
-        changes.changed().await.expect("the node has the catalog");
+        if changes.changed().await.is_err() {
+            return; // the node has ended
+        }
     }
 }
 
