@@ -4,11 +4,12 @@ import json
 
 from tests.harness import Agent, request
 
+from .acls import change_token
+from .editing import holds
 from .tab import Tab
-from .user import READ_TOKEN, WRITE_TOKEN, User, create, sign_in, write_tokens
+from .user import READ_TOKEN, WRITE_TOKEN, User, go_to, sign_in, write_tokens
 
 HEADERS = {"X-Consul-Token": WRITE_TOKEN}
-REFUSAL = "Nothing was changed: …token…Enter another one with “Change token”."
 
 
 def test(user: User) -> None:
@@ -36,7 +37,7 @@ def test(user: User) -> None:
         sent = tab.requests()
         tab.require(any(token in json.dumps(it["headers"]) for it in sent), "no header has a token")
         tab.require(not any(token in it["url"] for it in sent), "a URL has a token")
-    tab.finish("status of 403", "status of 404 .*/kv/new")
+    tab.finish("status of 403")
 
 
 def change_keys(user: User, tab: Tab, agent: Agent) -> None:
@@ -44,28 +45,25 @@ def change_keys(user: User, tab: Tab, agent: Agent) -> None:
         status, text = request(agent.http, "GET", f"/v1/kv/{key}?raw", None, HEADERS)
         return status, text
 
-    tab.open("/#/key?keyspace=kv")
-    create(tab, "new", "typed")
-    tab.sees(REFUSAL, within="[role=alert]")
-    tab.require([tab.value("#name"), tab.value("#value")] == ["new", "typed"], "the text is lost")
-    tab.require(stored("new")[0] == 404, "a read token has created a key")
+    tab.sees("You may read this key, but not change it.")
+    tab.require(not tab.texts("form button, textarea:read-write"), "a read token may edit")
+    user.look(tab, "read-only")
+    go_to(tab, "KV")
+    tab.sees("motto", "You may not write here.", within="section", without="New key")
     tab.back()
-    tab.click("button", "Delete")
-    tab.click("button", "Delete it")
-    tab.sees(REFUSAL, within="[role=alert]")
+
+    change_token(tab, WRITE_TOKEN)
+    tab.sees("Save", within="form button")
     tab.fill("#value", "edited")
-    tab.sees(without="Nothing was changed")
-    tab.click("button", "Save")
-    tab.sees(REFUSAL, within="[role=alert]")
-    user.look(tab, "refused")
-    tab.require(stored("motto") == (200, "secret"), "a read token has changed a key")
+    change_token(tab, READ_TOKEN)
+    tab.sees("Discard", "You may read this key", within="form", without="Save")
     # The text also outlasts a wrong token, which hides the view.
     tab.click("button", "Change token")
     sign_in(tab, "unknown")
     tab.sees("unknown token", within="#refusal")
     sign_in(tab, WRITE_TOKEN)
     tab.sees("One member is alive.", within="h1")
-    tab.require(tab.value("#value") == "edited", "the text is lost")
+    holds(tab, "edited")
     tab.click("button", "Save")
     tab.sees("Saved.")
     tab.require(stored("motto") == (200, "edited"), "a write token has not changed the key")

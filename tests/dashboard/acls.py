@@ -8,6 +8,7 @@ from .tab import Tab
 from .user import MARKUP, ROW, WRITE_TOKEN, User, go_to, sign_in
 
 RULES = 'acl = "read"\nkey_prefix "<b>ü/*" { policy = "deny" }'
+NEEDS = "An instance shows only with read on both its service and its node."
 
 
 def test(user: User) -> None:
@@ -83,13 +84,11 @@ def create_token(user: User, tab: Tab) -> str:
 
 def as_a_reader(user: User, tab: Tab, secret: str) -> None:
     change_token(tab, secret)
-    tab.sees(f"{MARKUP} Delete your token", without=secret)
-    tab.click("button", "Delete")
-    tab.sees(MARKUP, "you lose your access too", within="dialog")
-    user.look(tab, "delete-token")
+    tab.sees(f"{MARKUP} your token", "Changes need acl write.", without=secret)
+    tab.require(not tab.texts("main button"), "a reader is offered a change")
+    tab.require(not tab.says("Created the"), "the outcome of another token has stayed")
+    user.look(tab, "read-tokens")
 
-    tab.click("button", "Delete it")
-    tab.sees("Nothing was changed: Permission denied", within="[role=alert]")
     go_to(tab, "Members")
     tab.sees("your token may not read", within="main", without="There is no")
 
@@ -135,8 +134,11 @@ def without_a_description(user: User, tab: Tab) -> None:
     [accessor] = tab.texts(f"{ROW}:has(button) .name")
     user.look(tab, "bare-token")
 
+    change_token(tab, tab.text("#secret"))
+    tab.sees("Delete your token", within=ROW)
     tab.click("button", "Delete")
-    tab.sees(accessor, within="dialog")
+    tab.sees(accessor, "you lose your access too", within="dialog")
+    user.look(tab, "delete-token")
     for place in [ROW, "dialog"]:
         tab.require(tab.text(place).count(accessor) == 1, f"`{place}` repeats the accessor")
     tab.click("button", "Keep it")
@@ -152,7 +154,8 @@ def as_a_stranger(user: User, tab: Tab, agent: Agent) -> None:
     tab.click("button", "Forget token")
     for view in ["Services", "Members", "Keys", "Conflicts"]:
         tab.open(f"/#/{view.lower()}")
-        tab.sees(f"{view} …you may not read without a token. tidings", within="section")
+        needs = f"{NEEDS} " if view == "Services" else ""
+        tab.sees(f"{view} …you may not read without a token. {needs}tidings", within="section")
 
 
 def change_token(tab: Tab, token: str) -> None:

@@ -23,7 +23,7 @@ def test(user: User) -> None:
     other_values(tab, agent)
     a_key_that_is_gone(tab, agent)
     many_keys(tab, agent)
-    tab.finish("status of 404 .*/(kv|trace)/", "status of 409 .*version=none")
+    tab.finish("status of 404 .*/(kv|trace)/", "status of 409 .*version=")
 
 
 def stored(agent: Agent, key: str) -> bytes | None:
@@ -52,6 +52,13 @@ def with_a_mouse(user: User, tab: Tab, agent: Agent, key: str) -> None:
     holds(tab, TEXT)
     tab.fill("#value", "mine")
     agent.put(f"/v1/kv/{key}", "theirs")
+    tab.sees("Somebody has changed this key since you began to edit it.")
+    tab.click("button", "Save")
+    tab.sees("Nothing was changed")
+    tab.click("button", "Discard")
+    tab.sees(within="main", without="Nothing was changed")
+    tab.fill("#value", "mine")
+    agent.put(f"/v1/kv/{key}", "others")
     tab.sees("Somebody has changed this key since you began to edit it.")
     tab.require(tab.value("#value") == "mine", "another write has replaced the typed text")
     tab.click("button", "Overwrite")

@@ -53,7 +53,7 @@ def test(user: User) -> None:
     tab.open("/")
     tab.sees("This agent needs a token.", without="denied")
     sign_in(tab, "unknown")
-    tab.sees("ACL not found", within="#refusal")
+    tab.sees("does not know this token", within="#refusal")
     sign_in(tab, WRITE_TOKEN)
     tab.sees("payroll", "Alarms")
     tab.open("/#/key?keyspace=kv&key=payroll/ada")
@@ -76,21 +76,27 @@ def test(user: User) -> None:
     look("locks", "Permission denied", "Sessions…your token may not read")
     tab.open("/#/store?key=cart")
     tab.sees("Permission denied", within="#found .notice")
-    for key, result in [
-        ("shop/price", "Saved."),
-        ("shop/locked/owner", "Saved."),
-        ("motto", "Nothing was changed: Permission denied"),
-    ]:
+    for key in ["shop/price", "shop/locked/owner"]:
         tab.open(f"/#/key?keyspace=kv&key={key}")
         tab.until("the value appears", lambda: tab.value("#value") == "1")
         tab.fill("#value", "2")
         tab.click("button", "Save")
-        tab.sees(result)
-    look("key")
+        tab.sees("Saved.")
+    tab.open("/#/key?keyspace=kv&key=motto")
+    look("key", "You may read this key, but not change it.")
+    tab.require(not tab.texts("form button"), "a key that the token may only read has an action")
+
+    # A right can also end before the page learns of it.
+    tab.open("/#/key?keyspace=kv&key=shop/price")
+    tab.until("the value appears", lambda: tab.value("#value") == "2")
+    tab.call("Network.setBlockedURLs", urls=["*/browse/*"])
     user.variables["TIDINGS_TOKEN"] = WRITE_TOKEN
-    wider = f'{RULES}agent "guarded" {{ policy = "read" }}'
+    changed = f'{RULES.replace("write", "read")}agent "guarded" {{ policy = "read" }}'
     update = f"tidings --http-addr {tab.origin} acl policy update shop --rules -"
-    require(*user.shell(f"echo '{wider}' | {update}"))
+    require(*user.shell(f"echo '{changed}' | {update}"))
+    tab.fill("#value", "3")
+    tab.click("button", "Save")
+    tab.sees("Nothing was changed: Permission denied…Enter another one with “Change token”.")
     go_to(tab, "Overview")
     look("verdict", "Alarms", "Try next", "web")
-    tab.finish("status of 403")
+    tab.finish("status of 403", "net::ERR_BLOCKED_BY_CLIENT")

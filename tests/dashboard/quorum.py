@@ -28,7 +28,7 @@ def test(user: User) -> None:
 
     shows_the_verdict(tab, ant)
     tab.click("#open summary")
-    tab.sees("consensus_no_quorum", "the voters …cat", within="#open li", without="What to do")
+    tab.sees("consensus no quorum", "the voters …cat", within="#open li", without="What to do")
     tab.require(not {"`", "["} & set(tab.text()), "the page has backticks or a raw list")
     tab.require(not tab.texts("#open .state, #tiles .state"), "a card has a level of its own")
     user.look(tab, "no-quorum-alarms")

@@ -2,11 +2,11 @@
 
 import signal
 
-from tests.harness import Agent, request
+from tests.harness import Agent, request, wait_long
 
 from .editing import holds, stored
 from .tab import Tab
-from .user import ROW, User, go_to
+from .user import ROW, User, create, go_to
 
 PAGE = "/#/key?keyspace=kv&key=shared"
 SLOW_MS = 1500
@@ -25,8 +25,10 @@ def test(user: User) -> None:
     typing_during_a_save(tab, a)
     later_changes(tab, a)
     at_a_frozen_agent(tab, a)
+    lost_answers(tab)
     leaving(tab)
-    tab.finish(*EXPECTED, "net::ERR_")
+    against_a_delete(user, tab, a, b)
+    tab.finish(*EXPECTED, "net::ERR_", "status of 504 .*/trace/")
 
 
 def save_at_once(user: User, agents: list[Agent]) -> dict[str, Tab]:
@@ -106,6 +108,63 @@ def at_a_frozen_agent(tab: Tab, agent: Agent) -> None:
     tab.sees("Saved.")
 
 
+def lost_answers(tab: Tab) -> None:
+    """The agent makes each change, but the page does not hear that."""
+    lost = 0
+
+    def loses_the_answer() -> None:
+        nonlocal lost
+        paused = tab.until("the agent answers", lambda: tab.events("Fetch.requestPaused")[lost:])
+        tab.call("Fetch.failRequest", requestId=paused[0]["requestId"], errorReason="TimedOut")
+        lost += 1
+
+    tab.call("Fetch.enable", patterns=[{"urlPattern": "*version=*", "requestStage": "Response"}])
+    tab.fill("#value", "unheard")
+    tab.click("button", "Save")
+    loses_the_answer()
+    tab.sees("Saved.", without="may or may not")
+
+    tab.click("button", "Delete")
+    tab.click("button", "Delete it")
+    loses_the_answer()
+    tab.sees("Deleted.", without="may or may not")
+
+    tab.open("/#/key?keyspace=kv")
+    create(tab, "shared", "created")
+    loses_the_answer()
+    tab.sees("size 7 B", without="may or may not")
+    tab.call("Fetch.disable")
+
+
+def against_a_delete(user: User, tab: Tab, a: Agent, b: Agent) -> None:
+    """The agents take turns to be away, so neither knows the change of the other."""
+    text = "longer than a conflict keeps " * 200
+    a.put("/v1/tidings/kv/kv/shared?receipt=all&timeout=50s", "old")
+    b.stop(signal.SIGKILL)
+    tab.open(PAGE)
+    holds(tab, "old")
+    tab.fill("#value", "")
+    tab.call("Input.insertText", text=text)
+    tab.click("button", "Save")
+    tab.sees("Saved.")
+
+    a.send_signal(signal.SIGSTOP)
+    b.launch()
+    wait_long("b has the old value", lambda: b.get("/v1/kv/shared?raw&stale") == (200, "old"))
+    wait_long("b deletes", lambda: request(b.http, "DELETE", "/v1/kv/shared")[0] == 200)
+    a.send_signal(signal.SIGCONT)
+    tab.open("/#/conflicts")
+    tab.sees("A write by a lost against a delete", "and began with", within=ROW)
+
+    tab.click("main a.name", "shared")
+    tab.sees("The key no longer has the text that you saved.")
+    user.look(tab, "lost-edit")
+    tab.click("button", "Bring my text back")
+    tab.click("button", "Save")
+    tab.sees("Saved.", without="no longer has")
+    tab.require(stored(a, "shared") == text.encode(), "the lost text has not come back whole")
+
+
 def leaving(tab: Tab) -> None:
     def questions() -> list[str]:
         return [it["type"] for it in tab.events("Page.javascriptDialogOpening")]
@@ -129,7 +188,8 @@ def leaving(tab: Tab) -> None:
         decline(way)
 
     tab.browser.agrees = True
-    go_to(tab, "KV")
+    tab.ask("setTimeout(() => history.back())")
+    tab.until("Back leads to where the user came from", lambda: tab.url() == "/#/keys")
     tab.click("main a", "New key")
     tab.fill("#value", "unsaved")
     go_to(tab, "Flags")

@@ -23,6 +23,9 @@ COMMANDS = """[...document.querySelectorAll("main section > footer .command")].m
   [...line.closest("section").querySelectorAll(".row > .name")].map((it) => it.textContent),
 ])"""
 ROWS_OF_TABS = "new Set([...document.querySelectorAll('.top nav a')].map(it => it.offsetTop)).size"
+SMALL_TABS = """[...document.querySelectorAll(".top nav a")]
+  .filter((it) => parseFloat(getComputedStyle(it).fontSize) < 13 || it.offsetWidth < 40)
+  .map((it) => it.textContent)"""
 HEADER_HEIGHT = "document.querySelector('.top').offsetHeight"
 # Cards hide what overflows them, so a page that does not scroll can still cut off its content.
 TOO_WIDE = """[...document.querySelectorAll("#page *:not(.clipped *, .chart *)")]
@@ -62,7 +65,7 @@ def shows_the_verdict(tab: Tab, agent: Agent) -> None:
 
     def is_told(problem: dict[str, Any], shown: str) -> bool:
         what, cost, remedy = (problem[part].replace("`", "") for part in ["what", "cost", "next"])
-        names = [problem["name"], *problem.get("includes", [])]
+        names = [it.replace("_", " ") for it in [problem["name"], *problem.get("includes", [])]]
         is_whole = all(part in shown for part in [what, cost, f"What to do: {remedy}", *names])
         return is_whole and problem["level"] in shown.lower() and tab.text().count(what) == 1
 
@@ -101,7 +104,7 @@ class User:
         self.browser, self.pictures = browser, pictures
         self.agents: list[Agent] = []
         self.variables: dict[str, str] = {}
-        self.header_heights: dict[int, int] = {}  # by the width of the window
+        self.header_heights: dict[tuple[int, int], int] = {}  # by width and rows of tabs
         self.temporary = tempfile.TemporaryDirectory()
         self.directory = Path(self.temporary.name)
 
@@ -152,6 +155,8 @@ class User:
                 succeeded, printed = results[line]
                 # A terminal and the page write control characters differently.
                 lacking = [name for name in names if "\\u{" not in name and name not in printed]
+                # The page writes the name of an alarm with spaces.
+                lacking = [name for name in lacking if name.replace(" ", "_") not in printed]
                 if lacking or not succeeded or omits and omits in printed:
                     faults.append(f"`{line}` lacks {lacking}, fails or is not filtered:\n{printed}")
             whole = "".join(printed for _, printed in results.values())
@@ -170,10 +175,13 @@ class User:
         tab.require(len(tab.texts("[role=status] h1:not([role])")) == 1, "there is no heading")
         for width in [PHONE, TABLET, DESKTOP]:
             fit(tab, width)
-            tab.require(tab.ask(ROWS_OF_TABS) == 1, f"the tabs wrap at {width} px")
+            rows = 2 if width == PHONE and len(tab.texts(".top nav a")) > 6 else 1
+            tab.require(tab.ask(ROWS_OF_TABS) == rows, f"the tabs wrap wrongly at {width} px")
+            small = width == PHONE and tab.ask(SMALL_TABS)
+            tab.require(not small, f"the tabs {small} are too small for a phone")
             tab.require(tab.text("#product") == "Tidings", "the product's name is missing")
             height = tab.ask(HEADER_HEIGHT)
-            usual = self.header_heights.setdefault(width, height)
+            usual = self.header_heights.setdefault((width, rows), height)
             tab.require(height == usual, f"the header has {height} px, and had {usual}")
             if self.pictures and width != TABLET:
                 self.pictures.mkdir(parents=True, exist_ok=True)

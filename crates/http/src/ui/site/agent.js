@@ -9,6 +9,8 @@ const REFUSED_POLL_MS = 60000; // each refusal is a line in the audit log
 const PATIENCE_MS = 5000;
 // The agent may wait for a silent gateway of its own site, and then for a silent site.
 export const SITE_PATIENCE_MS = 10000;
+// The agent's own words for this are those that clients of Consul expect.
+const UNKNOWN_TOKEN = "The agent does not know this token. It is mistyped, was deleted, or has expired.";
 
 let token = sessionStorage.getItem("token");
 export const hasToken = () => token !== null;
@@ -18,6 +20,14 @@ export function setToken(entered) {
   if (token === null) sessionStorage.removeItem("token");
   else sessionStorage.setItem("token", token);
   dispatchEvent(new Event("token"));
+}
+
+// Calls `forget` whenever the token changes.
+export function useForgetting(forget) {
+  useEffect(() => {
+    addEventListener("token", forget);
+    return () => removeEventListener("token", forget);
+  }, []);
 }
 
 // Text or bytes as one part of a URL.
@@ -38,7 +48,7 @@ export function path(route, parameters = {}) {
   return `v1/${route}${query && "?"}${query}`;
 }
 
-// An error has a `status` only if the agent has answered. `also` is a status that is no error.
+// An error has a `status`, `isFiltered` and perhaps a `code` only if the agent has answered. `also` is a status that is no error.
 // With `rawBytesMax`, `data` is the text of the answer, or null if that is longer.
 export async function request(url, { method, body, also, rawBytesMax, patience = PATIENCE_MS } = {}) {
   const headers = hasToken() ? { Authorization: `Bearer ${token}` } : {};
@@ -50,12 +60,13 @@ export async function request(url, { method, body, also, rawBytesMax, patience =
   } catch (cause) {
     throw new Error("The agent does not answer.", { cause });
   }
+  const isFiltered = ["x-consul-results-filtered-by-acls", "x-tidings-needs-token"].some((name) => answer.headers.has(name));
   if (!answer.ok && answer.status !== also) {
-    const message = text.trim().slice(0, 500) || `HTTP status ${answer.status}`;
-    throw Object.assign(new Error(message), { status: answer.status });
+    const code = answer.headers.get("x-tidings-error");
+    const message = code === "unknown_token" ? UNKNOWN_TOKEN : text.trim().slice(0, 500) || `HTTP status ${answer.status}`;
+    throw Object.assign(new Error(message), { status: answer.status, code, isFiltered });
   }
   const total = Number(answer.headers.get("x-tidings-total"));
-  const isFiltered = ["x-consul-results-filtered-by-acls", "x-tidings-needs-token"].some((name) => answer.headers.has(name));
   const data = rawBytesMax ? text : JSON.parse(text || "null", keepDigits);
   return { data, total, isFiltered, warning: answer.headers.get("x-tidings-warning"), headers: answer.headers };
 }
@@ -85,11 +96,7 @@ function keepDigits(_, value, context) {
 export function usePoll(url, { once, version, stays, every = POLL_MS, ...options } = {}) {
   const [state, setState] = useState({});
   const again = useRef(null);
-  useEffect(() => {
-    const forget = () => stays || setState({});
-    addEventListener("token", forget);
-    return () => removeEventListener("token", forget);
-  }, []);
+  useForgetting(() => stays || setState({}));
   useEffect(() => {
     if (!url) return;
     let timer;

@@ -15,7 +15,7 @@ import { Certificates } from "./views/certificates.js";
 import { Conflicts } from "./views/conflicts.js";
 import { Flags } from "./views/flags.js";
 import { Key } from "./views/key.js";
-import { Keys } from "./views/keys.js";
+import { BuiltIn, Keys, isBuiltIn } from "./views/keys.js";
 import { Locks } from "./views/locks.js";
 import { Member } from "./views/member.js";
 import { Members } from "./views/members.js";
@@ -94,7 +94,7 @@ function Page() {
       <${Tabs} label="Views" of=${tabs.map(([name, view]) => [name, link(view, null, { site }), view === tab])} />
     </header>
     <${Headline} of=${verdict} isBrief=${(route.view || cluster?.limited) && !isOld} />
-    ${(isLocked || changesToken) && html`<${TokenForm} refusal=${poll.error?.message} enter=${enter} />`}
+    ${(isLocked || changesToken) && html`<${TokenForm} refusal=${poll.error} enter=${enter} />`}
     ${isOld && !isLocked && html`<${Notice}>
       ${poll.error?.status && html`<${Text} of=${poll.error.message} />${" "}`}
       ${cluster && `What you see is from ${clock(poll.at)} and may be wrong by now. `}
@@ -110,12 +110,12 @@ function Source({ cluster, sites: { own, other } }) {
 
 // The cluster's verdict, or why the page has none.
 function headlineOf({ data, error }, isOld, site) {
-  if (error?.status === 403) return { summary: "This agent needs a token." };
+  if (error?.status === 403) return { summary: hasToken() ? "This agent does not accept your token." : "This agent needs a token." };
   if (error) return { summary: "This page has lost its agent." };
   if (!data) return { summary: "Loading…" };
   if (isOld) return { summary: "Waiting for the agent…" };
   if (site) return { summary: `You are reading the site ${site}. For its health status and for changes, open one of its own agents.` };
-  return data.limited ? { summary: "This token may not read the health status." } : verdictOf(data);
+  return data.limited ? { summary: "This token may not read the health status." } : { ...verdictOf(data), failing: data.failing_checks };
 }
 
 // An answer also grows old without an error: while a request hangs, or the page is hidden.
@@ -131,6 +131,7 @@ function useIsOld(at) {
 function componentOf({ view, name, parameters: { keyspace = "kv" } }, site) {
   const known = (site ? REMOTE_VIEWS : VIEWS).get(view)?.[name === null ? "all" : "one"];
   if (site && (!known || keyspace !== "kv")) return OnlyAtHome;
+  if (isBuiltIn(keyspace)) return BuiltIn;
   return isDots(name) || isDots(keyspace) ? Unnameable : known ?? Unknown;
 }
 
@@ -161,7 +162,7 @@ function TokenForm({ refusal, enter }) {
     setMistake(canSend ? null : "A token has only English letters, digits and symbols, without spaces.");
     if (canSend) enter(token);
   }
-  const isExpected = !hasToken() && /^(expected|Permission denied)/.test(refusal);
+  const isExpected = !hasToken() && ["denied", "needs_token"].includes(refusal?.code);
   return html`<form id="access" onSubmit=${submit}>
     <label for="token">Your token, which decides what you can see and change:</label>
     <input id="token" ref=${field} type="password" autocomplete="current-password" required />
@@ -169,7 +170,7 @@ function TokenForm({ refusal, enter }) {
       <button>Continue</button>
       ${hasToken() && html`<button type="button" class="quiet" onClick=${() => enter(null)}>Forget token</button>`}
     </div>
-    <p id="refusal" role="alert">${mistake ?? (isExpected ? "" : refusal)}</p>
+    <p id="refusal" role="alert">${mistake ?? (isExpected ? "" : refusal?.message)}</p>
   </form>`;
 }
 

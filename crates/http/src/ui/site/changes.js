@@ -1,6 +1,7 @@
 // What all changes have in common: the question before a delete, and the report of the outcome.
 
-import { useEffect, useRef } from "./vendor/hooks.js";
+import { useEffect, useRef, useState } from "./vendor/hooks.js";
+import { useForgetting } from "./agent.js";
 import { html } from "./parts.js";
 
 // A write may wait for an election, or for the disk of a second host.
@@ -8,16 +9,23 @@ export const WRITE_PATIENCE_MS = 15000;
 
 export const WAITING = "Waiting for the agent…";
 
-// Runs a change, and reports it as {isBusy}, and then as {done} or {error}.
+// The state that `attempt` reports. It is about one token, so the next one does not see it.
+export function useOutcome() {
+  const [outcome, setOutcome] = useState({});
+  useForgetting(() => setOutcome(({ isBusy }) => ({ isBusy })));
+  return [outcome, setOutcome];
+}
+
+// Runs a change, and reports it as {isBusy}, and then as {done} or {error, isUnknown}.
 export async function attempt(report, change) {
   report({ isBusy: true });
   try {
     report({ done: await change() });
   } catch (error) {
-    const isUnknown = error.cause || (error.status >= 500 && !error.message.includes("nothing happened"));
-    const advice = error.status === 403 ? " Enter another one with “Change token”." : "";
+    const isUnknown = error.cause || (error.status >= 500 && error.code !== "no_quorum");
+    const advice = ["denied", "needs_token", "unknown_token"].includes(error.code) ? " Enter another one with “Change token”." : "";
     const verdict = isUnknown ? "The change may or may not have been made" : "Nothing was changed";
-    report({ error: `${verdict}: ${error.message.replace(/\.?$/, ".")}${advice}` });
+    report({ error: `${verdict}: ${error.message.replace(/\.?$/, ".")}${advice}`, isUnknown });
   }
 }
 

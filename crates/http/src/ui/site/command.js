@@ -5,7 +5,9 @@ import { HIDDEN, asText, hex, utf8 } from "./text.js";
 
 // `words` are fixed. `operands` and the values of `flags` are text or bytes from anywhere.
 export function command(words, operands = [], flags = {}) {
-  const addr = location.protocol === "https:" ? `https://${location.hostname}:${location.port || 443}` : location.host;
+  // Commands take no path, so below that of a proxy the page knows no address for them.
+  const addr = location.pathname !== "/" ? "AGENT"
+    : location.protocol === "https:" ? `https://${location.hostname}:${location.port || 443}` : location.host;
   const isDefault = /^(127\.0\.0\.1|localhost):8500$/.test(addr);
   const all = Object.entries({ ...flags, "http-addr": isDefault ? null : addr });
   const options = all.filter(([, value]) => value != null).map(([name, value]) => {

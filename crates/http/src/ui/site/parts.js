@@ -4,7 +4,7 @@ import { useContext, useLayoutEffect, useRef } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
 import { createContext, h } from "./vendor/preact.js";
 import { hasToken } from "./agent.js";
-import { changed, link } from "./route.js";
+import { changed, link, replace } from "./route.js";
 import { clock, count, visible, visibleLines } from "./text.js";
 
 export const html = htm.bind(h);
@@ -12,6 +12,7 @@ export const PAGE = 50;
 
 const TONES = new Map(Object.entries({
   alive: "good", passing: "good", warning: "warn", suspect: "warn", leaving: "warn", left: "calm", maintenance: "calm",
+  external: "calm",
 }));
 export const toneOf = (status) => TONES.get(status) ?? "bad";
 export const isMaintenance = (checkId) => /^(_node_maintenance$|_service_maintenance:)/.test(checkId);
@@ -76,16 +77,23 @@ export function Facts({ of }) {
 // Whether rights may have shortened an answer. A list must then not claim that nothing exists.
 const IsFiltered = createContext(false);
 
+const forbidden = () => (hasToken() ? "your token may not read" : "you may not read without a token");
+
+export const LeftOut = ({ isRemote, needs }) => html`<${Empty}>
+  This leaves out what ${forbidden()}${isRemote && ", and what that site does not share"}. ${needs}
+<//>`;
+
 // Shows the answer of `usePoll` through the function `show`, or why there is none.
-export function Answer({ of, show }) {
+// `missing` says that what was asked for does not exist, and `needs` which rights would show more.
+export function Answer({ of, show, missing, needs }) {
+  if (of.error?.status === 404 && missing) {
+    return html`<${Empty}>${of.error.isFiltered ? html`If this exists, it is among what ${forbidden()}. ${needs}` : missing}<//>`;
+  }
   if (of.error?.status) return html`<${Notice}><${Prose} of=${of.error.message} /><//>`;
   if (!of.at) return of.error ? html`<${Notice}>${of.error.message}<//>` : html`<${Empty}>Loading…<//>`;
   return html`
     ${of.error && html`<p class="notice lag">No answer from the agent. This is from ${clock(of.at)}.</p>`}
-    ${of.isFiltered && html`<${Empty}>
-      This leaves out what ${hasToken() ? "your token may not read" : "you may not read without a token"}
-      ${of.isRemote && ", and what that site does not share"}.
-    <//>`}
+    ${of.isFiltered && html`<${LeftOut} isRemote=${of.isRemote} needs=${needs} />`}
     <div key="answer" class=${of.error ? "old" : null}>
       <${IsFiltered.Provider} value=${of.isFiltered}>${show(of.data)}<//>
     </div>`;
@@ -125,8 +133,7 @@ export const Pages = ({ text, previous, next }) => html`<nav class="pages" aria-
   ${next && html`<a key="next" href=${next}>Next</a>`}
 </nav>`;
 
-// This adds no entry to the history.
-const keepInUrl = (search) => location.replace(changed({ search: search || null, offset: null, after: null }));
+const keepInUrl = (search) => replace(changed({ search: search || null, offset: null, after: null }));
 
 export function Search({ label, value, keep = keepInUrl }) {
   const [field, timer] = [useRef(), useRef()];

@@ -4,6 +4,15 @@ import { useLayoutEffect, useState } from "./vendor/hooks.js";
 
 let unsavedForms = 0;
 const scrolled = new Map(); // by the URL, how far down the user had got
+// Each entry of the history has its position, so that the page can undo a step of any length.
+let position = history.state?.position ?? 0;
+const markVisited = () => history.replaceState({ position, isVisited: true }, "");
+
+// Goes to a URL without adding an entry to the history.
+export function replace(url) {
+  history.replaceState({ position }, "", url);
+  dispatchEvent(new Event("hashchange"));
+}
 
 // While this is true, the user is asked before the view is left.
 export function useUnsaved(isUnsaved) {
@@ -21,19 +30,25 @@ export function useRoute() {
   useLayoutEffect(() => {
     function follow() {
       const [from, to] = [parse(hash), parse(location.hash)];
+      const reached = history.state?.position ?? position + 1;
       if (unsavedForms && from.place !== to.place && !confirm("Leave this page, and lose what you have not saved?")) {
-        return history.pushState("visited", "", hash || "#/");
+        history.replaceState({ ...history.state, position: reached }, "");
+        return reached === position ? replace(hash || "#/") : history.go(position - reached);
       }
 
+      position = reached;
       scrolled.set(hash, scrollY);
       const isOnlySearch = from.place === to.place && from.parameters.search !== to.parameters.search;
-      setShown({ hash: location.hash, top: history.state ? scrolled.get(location.hash) : isOnlySearch ? scrollY : 0 });
-      history.replaceState("visited", "");
+      setShown({ hash: location.hash, top: history.state?.isVisited ? scrolled.get(location.hash) : isOnlySearch ? scrollY : 0 });
+      markVisited();
     }
 
-    history.replaceState("visited", "");
-    addEventListener("hashchange", follow);
-    return () => removeEventListener("hashchange", follow);
+    const listening = new AbortController();
+    markVisited();
+    addEventListener("hashchange", follow, { signal: listening.signal });
+    // A link to the present URL wipes the state of its entry.
+    addEventListener("popstate", () => !history.state && location.hash === hash && markVisited(), { signal: listening.signal });
+    return () => listening.abort();
   }, [hash]);
 
   // The page keeps room for the rows that are still on their way.

@@ -3,6 +3,12 @@
 export const count = (number) => number.toLocaleString("en");
 export const many = (number, thing) => `${count(number)} ${thing}${number === 1 ? "" : "s"}`;
 
+// The name of a problem or of an alarm.
+export const inWords = (name) => name.replaceAll("_", " ");
+
+// The agent puts this in place of a node that the token may not read.
+export const nodeName = (name) => (name === "<hidden>" ? "a hidden member" : name);
+
 const NAMES_SHOWN = 10;
 
 export function some(names) {

@@ -3,10 +3,10 @@
 import { LEVELS } from "./levels.js";
 import { Advice, Card, Prose, State, Text, html } from "./parts.js";
 import { link } from "./route.js";
-import { many, some } from "./text.js";
+import { inWords, many, nodeName, some } from "./text.js";
 
 // The headline is about the worst problem, so the rest of that problem stands here too.
-export function Headline({ of: { level, summary, problems = [] }, isBrief }) {
+export function Headline({ of: { level, summary, problems = [], failing }, isBrief }) {
   const { tone = "calm", word } = LEVELS.get(level) ?? {};
   const [worst] = problems;
 
@@ -16,6 +16,10 @@ export function Headline({ of: { level, summary, problems = [] }, isBrief }) {
       <h1><${Prose} of=${summary} /></h1>
       ${worst && isBrief && html`<span class="links">
         <${PageLink} of=${worst} /><a href="#/">See ${many(problems.length, "problem")}</a>
+      </span>`}
+      ${!worst && failing && html`<span class="links">
+        ${failing.nodes > 0 && html`<a href=${link("members")}>Open the members</a>`}
+        ${failing.instances > 0 && html`<a href=${link("services")}>Open the services</a>`}
       </span>`}
     </div>
     ${worst && !isBrief && html`<${Explanation} of=${worst} heading=${summary} />`}
@@ -42,13 +46,11 @@ const PAGES = [
   ["consensus_", "locks", "the voters"], ["store_", "store", "the store"], ["site_", "sites", "the sites"],
   ["certificate_", "certificates", "the certificates"],
 ];
-// The agent quotes names for a shell, and writes NAME for one that it cannot quote.
-const WHY = /`tidings why (--service )?(?!NAME`|SERVICE`)'?([^`']+)'?`/;
 
 // Leads to the service or member that the remedy asks about, or else to the view of the problem.
-function PageLink({ of: { name, next } }) {
-  const [, isService, subject] = next.match(WHY) ?? [];
-  if (subject) return html`<a href=${link(isService ? "services" : "members", subject)}>Open <${Text} of=${subject} /></a>`;
+function PageLink({ of: { name, subject } }) {
+  const about = subject?.service ?? subject?.member;
+  if (about) return html`<a href=${link(subject.service ? "services" : "members", about)}>Open <${Text} of=${about} /></a>`;
 
   const [, view, label] = PAGES.find(([beginning]) => name.startsWith(beginning)) ?? [];
   return view && html`<a href=${link(view)}>Open ${label}</a>`;
@@ -56,8 +58,8 @@ function PageLink({ of: { name, next } }) {
 
 function Explanation({ of: problem, heading }) {
   const { name, what, cost, next, members = [], includes = [] } = problem;
-  const reporters = members.length > 1 ? ` · reported by ${some(members)}` : "";
-  const names = html`<span class="more"><${Text} of=${[name, ...includes].join(", ") + reporters} /></span>`;
+  const reporters = members.length > 1 ? ` · reported by ${some(members.map(nodeName))}` : "";
+  const names = html`<span class="more"><${Text} of="Kind: ${[name, ...includes].map(inWords).join(", ")}${reporters}" /></span>`;
   const details = what !== heading && html`<div class="line"><${Prose} of=${what} /></div>`;
   // The text of joined problems tells again, one by one, what their heading sums up.
   const isFolded = details && includes.length > 0;

@@ -2,7 +2,7 @@
 
 import { useState } from "../vendor/hooks.js";
 import { SLOW_POLL_MS, encoded, hasToken, path, request, usePoll } from "../agent.js";
-import { Confirmation, WRITE_PATIENCE_MS, attempt } from "../changes.js";
+import { Confirmation, WRITE_PATIENCE_MS, attempt, useOutcome } from "../changes.js";
 import { Command, command } from "../command.js";
 import {
   Answer, Card, Empty, Notice, Output, PagedList, Prose, Row, Search, Tabs, Text, Toolbar, html, joined,
@@ -39,7 +39,7 @@ function Records({ cluster, view, parameters }) {
   const [isCreating, setIsCreating] = useState(false);
   const [issued, setIssued] = useState(null); // the new token, as long as its secret is shown
   const [doomed, setDoomed] = useState(null);
-  const [outcome, setOutcome] = useState({});
+  const [outcome, setOutcome] = useOutcome();
 
   function created({ data: record, warning }) {
     setIsCreating(false);
@@ -64,13 +64,14 @@ function Records({ cluster, view, parameters }) {
   const matches = (record) => contains(search, record.Name, record.Description, idOf(record), ...grantsOf(record));
   const byName = (one, other) => nameOf(one).localeCompare(nameOf(other));
   const row = (record) => html`<${Record} key=${idOf(record)} of=${record} noun=${noun} isOwn=${isOwn(record)}
-    now=${cluster.now_ms} remove=${() => setDoomed(record)} />`;
+    now=${cluster.now_ms} remove=${cluster.manages && (() => setDoomed(record))} />`;
   const show = (records) => html`<${PagedList} of=${records.filter(matches).sort(byName)} row=${row}
     parameters=${{ ...parameters, search }} none=${`There are no ${view}.`} />`;
 
   const isListed = found.at && !found.error?.status;
-  const action = isListed && !isCreating && !issued &&
-    html`<button class="plain" onClick=${() => setIsCreating(true)}>New ${noun}</button>`;
+  const action = isListed && (cluster.manages
+    ? !isCreating && !issued && html`<button class="plain" onClick=${() => setIsCreating(true)}>New ${noun}</button>`
+    : html`<span>Changes need <code>acl</code> write.</span>`);
   return html`
     <${Toolbar}>
       <${Tabs} label="ACLs" of=${Object.entries(KINDS).map(([name, kind]) => [kind.title, link(name), name === view])} />
@@ -114,9 +115,9 @@ function Record({ of: record, noun, isOwn, now, remove }) {
 
   const action = BUILT_IN.includes(idOf(record))
     ? html`<span class="when">built in</span>`
-    : html`<button class="plain" aria-label="Delete ${nameOf(record)}" onClick=${remove}>Delete</button>`;
+    : remove && html`<button class="plain" aria-label="Delete ${nameOf(record)}" onClick=${remove}>Delete</button>`;
   const badge = isOwn && html`<span class="badge">your token</span>${" "}`;
-  return html`<${Row} name=${nameOf(record)} state=${action} more=${[badge, joined(facts.map((fact) => html`<${Text} of=${fact} />`))]}>
+  return html`<${Row} name=${nameOf(record)} state=${action || null} more=${[badge, joined(facts.map((fact) => html`<${Text} of=${fact} />`))]}>
     ${noun === "policy" && html`<${Rules} of=${record} />`}
   <//>`;
 }

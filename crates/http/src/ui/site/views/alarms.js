@@ -3,11 +3,11 @@
 import { Command, command } from "../command.js";
 import { problemOf } from "../levels.js";
 import { Advice, Card, Empty, Prose, Row, html } from "../parts.js";
-import { ago, clock, many } from "../text.js";
+import { ago, clock, inWords, many } from "../text.js";
 
 export function Alarms({ cluster }) {
   const { alarms, warnings, now_ms } = cluster;
-  const row = (alarm) => html`<${Row} name=${alarm.alarm} state=${html`<span class="when">${when(alarm, now_ms)}</span>`}>
+  const row = (alarm) => html`<${Row} name=${inWords(alarm.alarm)} state=${html`<span class="when">${when(alarm, now_ms)}</span>`}>
     <span class="line"><${Prose} of=${cause(alarm)} /></span>
     ${!alarm.ended_ms && alarm.remedy && !problemOf(cluster, alarm.alarm) && html`<${Advice} of="${alarm.remedy}." />`}
   <//>`;

@@ -31,15 +31,16 @@ export function ConflictList({ keyspace, name, search, offset, now }) {
   <//>`;
 }
 
-function row({ keyspace, key, KeyB64, kept, discarded, value, value_bytes }, now) {
+function row({ keyspace, key, KeyB64, kept, kept_is_delete, discarded, value, value_bytes }, now) {
   const name = key ?? new TextDecoder().decode(fromBase64(KeyB64));
-  const by = (write) => (write.name ? html`<${MemberLink} name=${write.name} />` : "a former member");
+  const by = (write) => (write.name ? html`<${MemberLink} name=${write.name} />` : "a former or hidden member");
+  const winner = kept_is_delete == null ? "a change" : kept_is_delete ? "a delete" : "a write";
   const lost = value === null ? null : fromBase64(value);
   return html`<${Row} key=${[discarded.writer, discarded.seq].join()}
       name=${keyspace === "kv" ? name : `${keyspace}: ${name}`} href=${keyLink(keyspace, name, KeyB64)}
       state=${html`<span class="when">${ago(discarded.at_ms, now)}</span>`}>
     <span class="line">
-      A ${lost ? "write" : "delete"} by ${by(discarded)} lost against ${kept ? html`a write by ${by(kept)}` : "a delete"}.
+      A ${lost ? "write" : "delete"} by ${by(discarded)} lost against ${kept ? html`${winner} by ${by(kept)}` : "a delete"}.
       ${lost && ` The lost value had ${size(value_bytes)}${lost.length < value_bytes ? ", and began with" : ""}:`}
     </span>
     ${lost && html`<${Output} of=${excerpt(lost).text} />`}

@@ -2,7 +2,7 @@
 
 import { useEffect, useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { path, request, usePoll } from "../agent.js";
-import { WAITING, WRITE_PATIENCE_MS, attempt } from "../changes.js";
+import { WAITING, WRITE_PATIENCE_MS, attempt, useOutcome } from "../changes.js";
 import { Answer, Card, Notice, Prose, Text, html } from "../parts.js";
 import { useUnsaved } from "../route.js";
 
@@ -10,7 +10,7 @@ const EXAMPLE_RULES = 'key_prefix "shop/" { policy = "write" }\nservice "shop" {
 
 export function NewRecord({ noun, created, cancel }) {
   const form = useRef();
-  const [outcome, setOutcome] = useState({});
+  const [outcome, setOutcome] = useOutcome();
   const [isEdited, setIsEdited] = useState(false);
   useUnsaved(isEdited);
   useLayoutEffect(() => form.current.elements[0].focus(), []);

@@ -2,14 +2,14 @@
 
 import { useLayoutEffect, useRef, useState } from "../vendor/hooks.js";
 import { encoded, isDots, path, request, usePoll } from "../agent.js";
-import { WAITING, WRITE_PATIENCE_MS, attempt } from "../changes.js";
+import { WAITING, WRITE_PATIENCE_MS, attempt, useOutcome } from "../changes.js";
 import { Command, command } from "../command.js";
 import { Answer, Card, Empty, Facts, MemberLink, Notice, Prose, Search, Text, Toolbar, html } from "../parts.js";
-import { link, useUnsaved } from "../route.js";
-import { ago, clock, duration, fromBase64, size, utf8 } from "../text.js";
+import { link, replace, useUnsaved } from "../route.js";
+import { ago, asText, clock, duration, fromBase64, size, utf8 } from "../text.js";
 import { ConflictList } from "./conflicts.js";
-import { Editor, versionOf } from "./editor.js";
-import { Folders, keyLink, keyspaceFlag } from "./keys.js";
+import { Editor, remember, versionOf } from "./editor.js";
+import { Folders, keyLink, keyspaceFlag, useMayWrite } from "./keys.js";
 import { Spread } from "./spread.js";
 
 export function Key({ cluster, parameters: { keyspace = "kv", key, key64, prefix = "" }, search }) {
@@ -35,16 +35,17 @@ function placeOf(cluster, keyspace, key, key64) {
       ttl: kept?.LifetimeMs ? `${kept.LifetimeMs}ms` : null,
     };
     const { data } = await request(url(route, parameters), { method, body, patience: WRITE_PATIENCE_MS })
-      .catch((error) => Promise.reject(/^the key (has changed|exists)/.test(error.message) ? outdated : error));
+      .catch((error) => Promise.reject(error.code === "changed" ? outdated : error));
     if (data === false) throw outdated;
   }
-  return { keyspace, key, bytes, isStrong, url, route, change };
+  return { id: `${encoded(keyspace)}/${encoded(bytes)}`, keyspace, key, bytes, isStrong, url, route, change };
 }
 
 function StoredKey({ cluster, place, search }) {
   const { keyspace, key, bytes, isStrong } = place;
   const found = usePoll(place.url(place.route), { also: 404 });
   const entry = found.data?.[0];
+  const mayWrite = useMayWrite(keyspace, bytes);
   const change = (...how) => place.change(...how).finally(found.again);
   return html`
     <${Toolbar}>
@@ -53,8 +54,8 @@ function StoredKey({ cluster, place, search }) {
     <//>
     <${Card} title="Value" wide>
       <${Answer} of=${found} show=${() => facts(entry, isStrong, cluster.now_ms)} />
-      <${Editor} key="editor" entry=${entry} isRead=${Boolean(found.at)} isFresh=${!found.error} name=${key}
-        cluster=${cluster.cluster} change=${change} />
+      <${Editor} key="editor" entry=${entry} isRead=${Boolean(found.at) && mayWrite != null} isFresh=${!found.error}
+        mayWrite=${mayWrite} id=${place.id} name=${key} cluster=${cluster.cluster} change=${change} />
       <${Command} line=${command("kv get", [bytes], keyspaceFlag(keyspace))} />
     <//>
     ${found.at && !isStrong && html`
@@ -85,36 +86,45 @@ function Holder({ id }) {
 
 function NewKey({ cluster, keyspace, prefix }) {
   const [name, value] = [useRef(), useRef()];
-  const [outcome, setOutcome] = useState({});
+  const [outcome, setOutcome] = useOutcome();
   useLayoutEffect(() => {
     name.current.value = prefix;
     name.current.focus();
   }, []);
   const [isEdited, setIsEdited] = useState(false);
-  useUnsaved(isEdited && !outcome.done);
+  const [named, setNamed] = useState(""); // the name, once the user has moved on to the value
+  const isForbidden = useMayWrite(keyspace, named) === false;
+  const [sent, setSent] = useState(null); // {place, text}
+  // If the answer to the write is lost, the key itself shows whether it was made.
+  const found = usePoll(outcome.isUnknown && sent.place.url(sent.place.route), { also: 404 }).data?.[0];
+  const isCreated = outcome.done || (outcome.isUnknown && found && asText(fromBase64(found.Value ?? "")) === sent.text);
+  useUnsaved(isEdited && !isCreated);
   useLayoutEffect(() => {
-    if (outcome.done) location.replace(outcome.done);
-  }, [outcome.done]);
+    if (!isCreated) return;
+    remember(sent.place.id, sent.text);
+    replace(keyLink(keyspace, sent.place.key));
+  }, [isCreated]);
   function create(event) {
     event.preventDefault();
     if (outcome.isBusy) return;
 
-    const key = name.current.value;
-    attempt(setOutcome, async () => {
-      await placeOf(cluster, keyspace, key).change("PUT", undefined, utf8(value.current.value));
-      return keyLink(keyspace, key);
-    });
+    const [place, text] = [placeOf(cluster, keyspace, name.current.value), value.current.value];
+    setSent({ place, text });
+    attempt(setOutcome, () => place.change("PUT", undefined, utf8(text)).then(() => true));
   }
   return html`
     <${Toolbar}><${Folders} keyspace=${keyspace} name=${prefix} /><//>
     <${Card} title="New key" wide>
       <form onInput=${() => setIsEdited(true)} onSubmit=${create}>
         <label for="name">Key</label>
-        <input id="name" ref=${name} required readonly=${outcome.isBusy} autocomplete="off" autocapitalize="off" />
+        <input id="name" ref=${name} required readonly=${outcome.isBusy} autocomplete="off" autocapitalize="off"
+          onInput=${() => setNamed("")} onBlur=${({ target }) => setNamed(target.value)} />
+        ${isForbidden && html`<p class="warn" role="alert">You may not write a key of this name.</p>`}
         <label for="value">Value</label>
         <textarea id="value" ref=${value} rows="6" readonly=${outcome.isBusy} spellcheck=${false} />
         <div class="buttons">
-          <button aria-disabled=${outcome.isBusy}>Create</button><span role="status">${outcome.isBusy && WAITING}</span>
+          <button aria-disabled=${outcome.isBusy} disabled=${isForbidden}>Create</button>
+          <span role="status">${outcome.isBusy && WAITING}</span>
         </div>
       </form>
       ${outcome.error && html`<${Notice}><${Prose} of=${outcome.error} /><//>`}

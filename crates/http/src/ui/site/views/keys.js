@@ -3,7 +3,7 @@
 import { SLOW_POLL_MS, encoded, path, usePoll } from "../agent.js";
 import { Command, command } from "../command.js";
 import {
-  Answer, Card, List, Notice, PAGE, Pages, Prose, Row, Search, Tabs, Text, Title, Toolbar, html, joined,
+  Answer, Card, Empty, List, Notice, PAGE, Pages, Prose, Row, Search, Tabs, Text, Title, Toolbar, html, joined,
 } from "../parts.js";
 import { changed, link } from "../route.js";
 import { count, size } from "../text.js";
@@ -15,12 +15,32 @@ export const keyLink = (keyspace, key, key64) => link("key", null, { keyspace, k
 export const folderLink = (keyspace, prefix, site) => link("keys", null, { keyspace, prefix: prefix || null, site });
 export const keyspaceFlag = (keyspace) => ({ keyspace: keyspace === "kv" ? null : keyspace });
 
+// The agent keeps its own records in these keyspaces. For each: what they are, and their view.
+const BUILT_IN = new Map([["flags", ["the feature flags", "flags"]], ["external-services", ["the external services", "services"]]]);
+export const isBuiltIn = (keyspace) => BUILT_IN.has(keyspace);
+export const keyspacesOf = (cluster) => cluster.keyspaces.filter((name) => !isBuiltIn(name));
+
+export function BuiltIn({ parameters: { keyspace } }) {
+  const [what, view] = BUILT_IN.get(keyspace);
+  return html`<${Empty}>The agent keeps ${what} in this keyspace. <a href=${link(view)}>Go to the ${view}.</a><//>`;
+}
+
+// Whether this key may be written, or undefined until that is known. If the agent cannot say it, the write will.
+export function useMayWrite(keyspace, key) {
+  const url = key && path(`tidings/browse/${encoded(keyspace)}`, { prefix: key, limit: 1 });
+  const found = usePoll(url, { every: SLOW_POLL_MS });
+  if (!url) return undefined;
+  return found.error?.status === 403 ? false : found.url === url ? found.data.may_write : found.error && true;
+}
+
 export function Keys({ cluster, parameters: { keyspace = "kv", prefix = "", after }, search }) {
-  const keyspaces = [...new Set(["kv", keyspace, ...cluster.keyspaces])].sort();
-  const action = html`<span>
-    <a href=${link("conflicts")}>Conflicts</a>${" · "}
-    <a href=${link("key", null, { keyspace, prefix: prefix || null })}>New key</a>
-  </span>`;
+  const keyspaces = [...new Set(["kv", keyspace, ...keyspacesOf(cluster)])].sort();
+  const create = html`<a href=${link("key", null, { keyspace, prefix: prefix || null })}>New key</a>`;
+  const action = ({ data: page, error }) => html`<span>${joined([
+    html`<a href=${link("conflicts")}>Conflicts</a>`,
+    // The first key of an unknown keyspace creates it.
+    page ? (page.may_write_below ? create : "You may not write here.") : error?.status === 404 && create,
+  ])}</span>`;
   return html`
     ${keyspaces.length > 1 && html`<${Toolbar}>
       <${Tabs} label="Keyspaces" of=${keyspaces.map((it) => [it, folderLink(it), it === keyspace])} />
@@ -45,8 +65,8 @@ export function Folders({ keyspace, name, site }) {
 }
 
 // `after` has the beginnings of all pages after the first up to this one, with dots between them.
-// Without it, only the first page is shown.
-export function KeyList({ keyspace, prefix, search, after, limit, ...card }) {
+// Without it, only the first page is shown. `action` is a function of what `usePoll` has found.
+export function KeyList({ keyspace, prefix, search, after, limit, action, ...card }) {
   const filter = { search: search || null };
   const url = (parameters) => path(`tidings/browse/${encoded(keyspace)}`, { ...filter, prefix, ...parameters });
   const starts = after ? after.split(".") : [];
@@ -70,7 +90,7 @@ export function KeyList({ keyspace, prefix, search, after, limit, ...card }) {
     <${List} of=${items} row=${row} search=${!isPart && search} none=${isPart ? "This page has no keys." : "There are no keys here."} />
     ${isPart && html`<${Pages} text="${after == null ? "" : `Page ${starts.length + 1} · `}${count(items.length)} of ${total}"
       previous=${after && page(starts.slice(0, -1))} next=${after != null && next && page([...starts, next])} />`}`;
-  return html`<${Card} title="Keys" ...${card}>
+  return html`<${Card} title="Keys" action=${action(found)} ...${card}>
     <${Answer} of=${found} show=${show} />
     <${Command} line=${command("kv list", prefix ? [prefix] : [], { ...filter, ...keyspaceFlag(keyspace) })} />
   <//>`;

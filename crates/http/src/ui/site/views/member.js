@@ -1,4 +1,4 @@
-// One member: its round trips, and each suspicion with its accusers and its end.
+// One member: its checks, its round trips, and each suspicion with its accusers and its end. Or one external node.
 
 import { encoded, path, usePoll } from "../agent.js";
 import { Chart } from "../chart.js";
@@ -11,6 +11,7 @@ import {
 import { link } from "../route.js";
 import { ago, clock, contains, count, duration } from "../text.js";
 import { MemberState, useRoles } from "./members.js";
+import { Check } from "./service.js";
 
 // By the outcome of a suspicion: its tone, and what has happened.
 const OUTCOMES = new Map(Object.entries({
@@ -28,19 +29,26 @@ const CAUSES = new Map(Object.entries({ silence: "it did not answer", refused: "
 const outcomeOf = ({ outcome }) => OUTCOMES.get(outcome) ?? ["warn", outcome];
 
 export function Member({ cluster, name, search }) {
-  const found = usePoll(path(`tidings/why/${encoded(name)}`));
-  const card = (show) => html`<${Answer} of=${found} show=${show} />`;
+  const found = usePoll(path(`tidings/why/${encoded(name)}`, { external: "" }));
+  const card = (show) => html`<${Answer} of=${found} show=${show} missing="This agent knows no member and no external node of this name." />`;
+  const known = !found.error?.status && found.data;
+  const isExternal = known?.status === "external";
   const rolesOf = useRoles(cluster);
   const now = cluster.now_ms;
   return html`
     <${Toolbar}>
       <${Title}><a href=${link("members")}>Members</a> / <${Text} of=${name} /><//>
-      <${Search} label="Search accusers, outcomes, services" value=${search} />
+      <${Search} label="Search checks, accusers, services" value=${search} />
     <//>
-    <${Card} title="Member">${card((it) => facts(it, rolesOf(it), cluster))}<${Command} line=${command("why", [name])} /><//>
-    ${found.at && !found.error?.status && html`
-      <${Card} title="Round trips from this agent">${card((member) => roundTrips(member, cluster))}<//>
-      <${Card} title="Time line" wide>${card((member) => timeLine(member, search, now))}<//>
+    <${Card} title=${isExternal ? "External node" : "Member"} wide=${!known || isExternal}>
+      ${card((it) => facts(it, rolesOf(it), cluster))}<${Command} line=${command("why", [name])} />
+    <//>
+    ${known && html`
+      ${!isExternal && html`<${Card} title="Round trips from this agent">${card((member) => roundTrips(member, cluster))}<//>`}
+      ${known.checks.length > 0 && html`<${Card} title="Checks of the node" total=${known.checks.length} wide>
+        ${card((node) => checks(node, search, now))}
+      <//>`}
+      ${!isExternal && html`<${Card} title="Time line" wide>${card((member) => timeLine(member, search, now))}<//>`}
       <${Card} title="Services" total=${found.data.services_total} wide>
         ${card((member) => html`<${Services} member=${member} search=${search} />`)}
       <//>`}`;
@@ -51,7 +59,7 @@ function facts(member, roles, cluster) {
     state: html`<${MemberState} of=${member} cluster=${cluster} />${member.suppressed && ", flapping"}`,
     roles: joined(roles),
     address: member.addr,
-    release: html`<${Text} of=${member.release} />`,
+    release: member.release && html`<${Text} of=${member.release} />`,
     tags: joined(tagsOf(member).map((it) => html`<${Text} of=${it} />`)),
     "round trip": joined([
       member.rtt_ms != null && `${duration(member.rtt_ms)} measured`,
@@ -60,6 +68,14 @@ function facts(member, roles, cluster) {
     incarnation: member.incarnation,
     id: member.id,
   }} />`;
+}
+
+function checks({ status, checks: all, checks_error }, search, now) {
+  const row = (check) => html`<${Check} key=${check.id} of=${check} now=${now} />`;
+  return html`
+    <${List} of=${all.filter((it) => contains(search, it.name, it.id))} row=${row} search=${search} />
+    ${!["alive", "external"].includes(status) && html`<${Empty}>These are its last known results.<//>`}
+    ${checks_error && html`<${Empty}>Their output is missing: <${Text} of=${checks_error} /><//>`}`;
 }
 
 function roundTrips({ name, round_trips: all }, cluster) {
@@ -90,7 +106,7 @@ function drawing(suspicions, changes, now) {
   const states = changes.map(({ at_ms, change }, place) => (
     { from: at_ms, to: changes[place + 1]?.at_ms ?? now, tone: tone(change), title: `${change} at ${clock(at_ms)}` }));
   const cases = suspicions.map((it) => (
-    { from: it.at_ms, to: it.ended_ms ?? now, tone: "warn", title: `${clock(it.at_ms)}: ${it.outcome}` }));
+    { from: it.at_ms, to: it.ended_ms ?? now, tone: "warn", title: `${clock(it.at_ms)}: ${outcomeOf(it)[1]}` }));
   const start = Math.min(now - 60e3, ...[...states, ...cases].map((it) => it.from));
   return html`<${Lanes} label="When the member was alive, failed or suspected; the list below has the same"
     lanes=${[{ label: "state", marks: states }, { label: "suspected", marks: cases }]}
@@ -124,6 +140,6 @@ function Services({ member, search }) {
   const hidden = member.services_total - member.services.length;
   return html`
     <${List} of=${member.services.filter((it) => contains(search, it.name, it.id))} row=${row}
-      search=${search} none="This member offers no service." />
+      search=${search} none="It offers no service." />
     ${hidden > 0 && html`<${Empty}>${count(hidden)} more are neither listed nor searched. Look for them under Services.<//>`}`;
 }

@@ -24,7 +24,17 @@ export function Members({ cluster, parameters, search }) {
       <${Search} label="Search names, addresses and tags" value=${search} />
     <//>
     <${MemberList} cluster=${cluster} search=${search} status=${status} zone=${zone} limit=${PAGE}
-      offset=${offsetOf(parameters)} action=${inZone || certificates} wide />`;
+      offset=${offsetOf(parameters)} action=${inZone || certificates} wide />
+    ${status === null && zone == null && html`<${ExternalNodes} cluster=${cluster} search=${search} limit=${PAGE} />`}`;
+}
+
+// The first of them. The search finds the others.
+export function ExternalNodes({ cluster, search, limit }) {
+  const found = usePoll(path("tidings/members", { external: "", search: search || null, limit }));
+  const show = (nodes) => html`<${Page} of=${nodes} total=${found.total} row=${(it) => row(it, [], cluster)} />`;
+  return found.total > 0 && html`<${Card} title="External nodes" total=${found.total} wide>
+    <${Answer} of=${found} show=${show} />
+  <//>`;
 }
 
 // Without `offset`, it shows only the first page.
@@ -53,18 +63,18 @@ export function useRoles(cluster) {
   return ({ name, roles = [] }) => (name === leader ? ["leader", ...roles] : roles);
 }
 
-// A member that is alive is green only if its checks pass.
+// A member that is alive is green only if its checks pass. An external node has nothing but its checks.
 export function MemberState({ of: { status, condition }, cluster }) {
   if (status === "failed") return html`<${State} of=${status} tone=${toneOfFailed(cluster)} />`;
-  if (status !== "alive" || !condition) return html`<${State} of=${status} />`;
-  return html`<${State} of=${condition === "maintenance" ? "alive, maintenance" : `alive, ${condition} check`} tone=${toneOf(condition)} />`;
+  if (!["alive", "external"].includes(status) || !condition) return html`<${State} of=${status} />`;
+  return html`<${State} of=${`${status}, ${condition}${condition === "maintenance" ? "" : " check"}`} tone=${toneOf(condition)} />`;
 }
 
 function row(member, roles, cluster) {
   const { id, name, status, addr, release, rtt_ms, suppressed } = member;
   const rtt = status === "alive" && rtt_ms != null && `round trip ${duration(rtt_ms)}`;
-  const more = [addr, `release ${release}`, rtt, suppressed && "flapping", ...tagsOf(member)].filter(Boolean);
+  const more = [addr, release && `release ${release}`, rtt, suppressed && "flapping", ...tagsOf(member)].filter(Boolean);
   const badge = (role) => html`<span class="badge">${role}</span>${" "}`;
-  return html`<${Row} key=${id} name=${name} href=${link("members", name)} state=${html`<${MemberState} of=${member} cluster=${cluster} />`}
+  return html`<${Row} key=${id ?? name} name=${name} href=${link("members", name)} state=${html`<${MemberState} of=${member} cluster=${cluster} />`}
     more=${[roles.map(badge), joined(more.map((it) => html`<${Text} of=${it} />`))]} />`;
 }

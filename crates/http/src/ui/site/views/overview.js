@@ -4,13 +4,13 @@ import { path, usePoll } from "../agent.js";
 import { Chart } from "../chart.js";
 import { Command, command } from "../command.js";
 import { toneOfFailed, verdictOf } from "../levels.js";
-import { Answer, Card, Empty, Search, Text, Toolbar, html, toneOf } from "../parts.js";
+import { Answer, Card, Empty, LeftOut, Search, Text, Toolbar, html, toneOf } from "../parts.js";
 import { link } from "../route.js";
 import { count, duration, size } from "../text.js";
 import { OtherProblems } from "../verdict.js";
 import { Alarms } from "./alarms.js";
-import { KeyList } from "./keys.js";
-import { MemberList, Unlisted } from "./members.js";
+import { KeyList, keyspacesOf } from "./keys.js";
+import { ExternalNodes, MemberList, Unlisted } from "./members.js";
 import { Next } from "./next.js";
 import { ServiceList } from "./services.js";
 import { Tiles } from "./tiles.js";
@@ -24,8 +24,9 @@ export function Overview({ cluster, search, isOld }) {
   const found = html`
     <${MemberList} cluster=${cluster} search=${search} limit=${SHOWN} action=${all("members")} />
     <${ServiceList} cluster=${cluster} search=${search} limit=${SHOWN} action=${all("services")} />
-    <${KeyList} keyspace="kv" prefix="" search=${search} limit=${SHOWN} action=${all("keys")} wide />
-    ${cluster.keyspaces.some((name) => name !== "kv") &&
+    <${KeyList} keyspace="kv" prefix="" search=${search} limit=${SHOWN} action=${() => all("keys")} wide />
+    ${search && html`<${ExternalNodes} cluster=${cluster} search=${search} limit=${SHOWN} />`}
+    ${keyspacesOf(cluster).some((name) => name !== "kv") &&
       html`<p class="wide when">These are keys of the keyspace kv. Search the other keyspaces under “All keys”.</p>`}`;
   const summary = () => html`
     <${Tiles} cluster=${cluster} />
@@ -58,8 +59,10 @@ function Zones({ cluster, action }) {
     </th>
     ${STATES.map((status) => html`<td>${cell(zone, status)}</td>`)}
   </tr>`;
-  const total = members.alive + members.suspect + members.failed;
-  return html`<${Card} title="Members" total=${total} action=${action}>
+  const present = ({ alive, suspect, failed }) => alive + suspect + failed;
+  const listed = zones.reduce((sum, zone) => sum + present(zone), unlisted);
+  return html`<${Card} title="Members" total=${present(members)} action=${action}>
+    ${zones.length === zones_total && listed < present(members) && html`<${LeftOut} />`}
     <table class="counts">
       <thead><tr><th scope="col">zone</th>${STATES.map((it) => html`<th scope="col">${it}</th>`)}</tr></thead>
       <tbody>
@@ -82,8 +85,8 @@ function History({ expected }) {
     ? html`<${Chart} label="Traffic" times=${at_ms} series=${{ sent, received }}
         unit=${(bytes) => `${size(bytes)}/s`} />`
     : html`<${Empty}>The first sample comes in a few seconds.<//>`;
-  const spread = ({ at_ms, spread_p50_ms: median, spread_p99_ms: p99 }) => median.some((it) => it != null)
-    ? html`<${Chart} label="Spread time" times=${at_ms} series=${{ median, p99 }} unit=${duration} />`
+  const spread = ({ at_ms, spread_p50_ms: median, spread_p99_ms: slow }) => median.some((it) => it != null)
+    ? html`<${Chart} label="Spread time" times=${at_ms} series=${{ "99th percentile": slow, median }} unit=${duration} bars />`
     : html`<${Empty}>No update of another member has arrived lately.<//>`;
   const line = command("status", [], { history: true });
   return html`

@@ -7,11 +7,13 @@ import {
   offsetOf, toneOf,
 } from "../parts.js";
 import { link } from "../route.js";
-import { ago, clock, visible } from "../text.js";
+import { ago, clock, nodeName, visible } from "../text.js";
 import { Departures } from "./departures.js";
 
 // The agent of each listed instance is asked for its results.
 const SHOWN = 20;
+
+export const NEEDS = "An instance shows only with read on both its service and its node.";
 
 export function Service({ cluster, name, parameters, search }) {
   const offset = offsetOf(parameters);
@@ -26,7 +28,7 @@ export function Service({ cluster, name, parameters, search }) {
       <${Search} label="Search instances" value=${search} />
     <//>
     <${Card} title="Instances" total=${found.total} wide>
-      <${Answer} of=${found} show=${show} />
+      <${Answer} of=${found} show=${show} missing="No node offers this service." needs=${NEEDS} />
       <${Command} line=${command("why", [name], { service: true, history: true, search: search || null })} />
     <//>
     <${Departures} service=${name} search=${search} now=${cluster.now_ms} />`;
@@ -55,7 +57,7 @@ function reason({ alive, status, checks }) {
     : `It is out because of ${which}.`;
 }
 
-function Check({ of: { id, name, status, output, history = [], checkers = [], advice }, now }) {
+export function Check({ of: { id, name, status, output, history = [], checkers = [], advice }, now }) {
   const changes = history.filter((it, place) => place > 0 && it.status !== history[place - 1].status);
   const square = (it) => html`<span class=${toneOf(it.status)}
     title=${visible(joined([clock(it.at_ms), it.status, it.output]).join(""))} />`;
@@ -64,7 +66,7 @@ function Check({ of: { id, name, status, output, history = [], checkers = [], ad
     ${clock(it.at_ms)} <${State} of=${it.status} /> <${Text} of=${it.output ?? ""} />
   </li>`;
   const checker = (it, place) => html`<li key=${place}>
-    <${Text} of=${it.node} /> <${State} of=${it.status} /> <${Text} of=${it.output.trim()} />
+    <${Text} of=${nodeName(it.node)} /> <${State} of=${it.status} /> <${Text} of=${it.output.trim()} />
   </li>`;
   return html`<${Row} name=${name} state=${html`<${State} of=${isMaintenance(id) ? "maintenance" : status} />`}>
     ${history.length > 0 && html`<span class="more">

@@ -19,7 +19,7 @@ export function Spread({ place: { keyspace, bytes, url }, cluster: { members, no
     ${found.at && `${found.isFollowing ? "still asking" : `asked at ${clock(found.at)}`} · `}
     <button class="plain" onClick=${() => setRound(round + 1)}>Ask again</button>
   </span>`;
-  const show = (trace) => [trace.writes && spread(trace, search), trace.deletes.map((it) => deleted(it, now_ms))];
+  const show = (trace) => [trace.writes && spread(trace, search, found.isFiltered), trace.deletes.map((it) => deleted(it, now_ms))];
 
   return html`<${Card} title="Spread of the last write" action=${action} wide>
     ${found.error?.status === 404 ? html`<${Empty}>This agent knows no write of this key.<//>` : html`<${Answer} of=${found} show=${show} />`}
@@ -35,13 +35,13 @@ function useTrace(urlFor, version) {
     let timer;
     async function ask(known) {
       const asked = known?.missing.slice(0, PAGE).map(({ name }) => name);
-      const { error, data, isFiltered } = await request(urlFor(asked), { also: 504 }).catch((error) => ({ error }));
+      const { error, data } = await request(urlFor(asked), { also: 504 }).catch((error) => ({ error }));
       if (listening.signal.aborted) return;
       if (data && known && JSON.stringify(data.writes) !== JSON.stringify(known.writes)) return ask();
 
       const trace = error ? known : known ? merged(known, data, asked) : data;
       const isFollowing = error ? !(error.status < 500) : trace.missing.length > 0 && Date.now() < until;
-      setState((old) => (error ? { ...old, error } : { data: trace, at: Date.now(), isFiltered, isFollowing }));
+      setState((old) => (error ? { ...old, error } : { data: trace, at: Date.now(), isFiltered: hidesMembers(trace), isFollowing }));
       clearTimeout(timer);
       if (isFollowing) timer = setTimeout(ask, POLL_MS, trace);
     }
@@ -56,6 +56,9 @@ function useTrace(urlFor, version) {
   return state;
 }
 
+// A trace counts all members, but names only those that the token may read.
+const hidesMembers = ({ have, missing, failed, members }) => have.length + missing.length + failed.length < members;
+
 // Those that were just asked go to the end, so that all get their turn.
 function merged(known, answer, asked) {
   const arrived = answer.have.filter(({ name }) => asked.includes(name));
@@ -63,10 +66,10 @@ function merged(known, answer, asked) {
   return { ...answer, applied: known.applied + arrived.length, have: [...known.have, ...arrived], missing };
 }
 
-const deleted = ({ name, node, at_ms }, now) =>
-  html`<${Empty}>Deleted by <${Text} of=${name ?? node} /> at ${clock(at_ms)}, ${ago(at_ms, now)}.<//>`;
+const deleted = ({ name, at_ms }, now) =>
+  html`<${Empty}>Deleted${name && html` by <${Text} of=${name} />`} at ${clock(at_ms)}, ${ago(at_ms, now)}.<//>`;
 
-function spread({ writes, applied, members, have, missing, failed, deletes }, search) {
+function spread({ writes, applied, members, have, missing, failed, deletes }, search, isFiltered) {
   const isDelete = deletes.some(({ writer, seq }) => writer === writes.writer && seq === writes.to);
   const it = isDelete ? "the delete" : "it";
   const all = [
@@ -82,13 +85,15 @@ function spread({ writes, applied, members, have, missing, failed, deletes }, se
   const delays = have.map((holder) => (holder.path === "own" ? 0 : holder.delay_ms)).filter((delay) => delay != null);
   const [last, unknown] = [Math.max(0, ...delays), applied - delays.length];
   const who = applied === members ? "Every member has" : `${count(applied)} of ${many(members, "member")} ${applied === 1 ? "has" : "have"}`;
-  const when = unknown > 0 ? `The time is unknown for ${count(unknown)} of them.` : last > 0 && `The slowest of them got it after ${duration(last)}.`;
+  const when = isFiltered ? null // the hidden members may have any time
+    : unknown > 0 ? `The time is unknown for ${count(unknown)} of them.`
+    : last > 0 && `The slowest of them got it after ${duration(last)}.`;
   return html`
     <p class="summary">${who} ${isDelete ? "the delete" : "the last write"}. ${when}</p>
     ${last > 0 && html`<${Lanes} label="When each member got the write, by its way; the list below has the same"
       lanes=${lanes(have)} start=${0} end=${1.05 * last} tick=${duration} />`}
     <${Page} of=${matching.slice(0, PAGE)} total=${matching.length} row=${row} search=${search} />
-    ${applied > 1 && html`<p class="hint legend">
+    ${applied > 1 && have.length > 0 && html`<p class="hint legend">
       A hop is one step from a member to the next: along the tree, which sends each member one copy, or by gossip to random members.
       A sync repairs a write that a member has missed, and its time comes from the clocks.
       A time is unknown if the member was paused, down or cut off, or if its clock differs from the writer's.
