@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from beside_peers import progress
-from large_values import Client
+from client import Client
 from metered import Metered, MeteredKvrocks, MeteredTidings, field
 from visitors import Column, Scale, table
 

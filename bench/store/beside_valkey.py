@@ -13,11 +13,9 @@ from pathlib import Path
 from statistics import mean
 
 import loads
-from beside_kvrocks import commands
 from beside_peers import progress
 from equals import equals
 from joins import joins
-from large_values import collections
 from loads import CLIENTS, Load, Result
 from provenance import release
 from recovering import recovering
@@ -36,6 +34,7 @@ from rounds import (
 )
 from stores import VALKEY_VERSION, Store, Tidings, Valkey, ValkeyCluster
 from voters import ETCD_VERSION, FAILURES, Etcd
+from width import width
 
 # Long enough for both systems to declare the node failed.
 SECONDS_AFTER = {"killed": 4, "silent": 10}
@@ -214,8 +213,7 @@ PARTS = {
     "equals": ("One member and three", equals),
     "recovering": ("Failover with large values, and a restart", recovering),
     "rates": ("Writes and reads", rates),
-    "commands": ("Commands, beside Kvrocks", commands),
-    "collections": ("Large hashes and sets", collections),
+    "width": ("The cost of each command", width),
     "kill": ("After a node fails", kills),
     "memory": ("Memory", memory),
     "balance": ("Balance and joins", balance),
@@ -242,9 +240,9 @@ that is damaged, belongs to another
 key, or is older than a write that was acknowledged in the same round. Rates count only correct \
 replies.
 
-**Plan with the uncached rates of [One member and three](#one-member-and-three).** Those of \
-[Commands](#commands-beside-kvrocks) come from
-keys that all fit into the cache, and only serve to compare commands and systems.
+**Plan with the uncached rates of [One member and three](#one-member-and-three).** [The cost of \
+each command](#the-cost-of-each-command)
+comes from keys that all fit into the cache, and only serves to compare commands and systems.
 """ + "".join(f"\n## {title}\n\n{text}" for title, text in sections.items())
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from beside_peers import progress
-from large_values import Client, counters
+from client import Client, counters
 from rounds import FAULTY, Plan, row
 from stores import Tidings
 

@@ -1,8 +1,6 @@
-"""Runs load.rs or valkey-benchmark, and reads what the servers have used."""
+"""Runs load.rs, and reads what the servers have used."""
 
 import json
-import re
-import resource
 import subprocess
 import threading
 from collections.abc import Callable, Sequence
@@ -11,7 +9,7 @@ from typing import NamedTuple
 
 from voters import Server
 
-from tests.harness import CHECKOUT, peers, usage
+from tests.harness import CHECKOUT, usage
 
 CLIENTS = 50
 LOAD = str(CHECKOUT / "target/bench-store")
@@ -54,8 +52,6 @@ class Result(NamedTuple):
 
 
 def run(load: Load, keys: int, seconds: int, meanwhile: Callable[[], None] | None = None) -> Result:
-    if load.mode == "benchmark":
-        return read_with_benchmark(load, keys, seconds)
     clients = 12 if load.mode == "fill" else load.clients
     command = [LOAD, load.mode, *map(str, (clients, keys, seconds)), ",".join(load.addresses)]
     before = sum(usage.cpu_seconds(server.pid) for server in load.servers)
@@ -81,42 +77,6 @@ def run(load: Load, keys: int, seconds: int, meanwhile: Callable[[], None] | Non
     if not result.answers:
         raise SystemExit(f"FAILED: no request has succeeded: {result}")
     return result
-
-
-def valkey_tool(program: str, address: str, words: str) -> str:
-    host, port = address.split(":")
-    command = [str(peers.path(program)), "-h", host, "-p", port, *words.split()]
-    done = subprocess.run(
-        command, capture_output=True, text=True, timeout=GRACE_SECONDS, check=False
-    )
-    if done.returncode:
-        raise SystemExit(f"FAILED: {' '.join(command)}: {done.stderr}")
-    return done.stdout
-
-
-def fill_for_benchmark(address: str, keys: int) -> None:
-    valkey_tool(
-        "valkey-benchmark", address, f"-t set -P 16 -d 100 -r {keys} -n {keys} --sequential"
-    )
-
-
-def read_with_benchmark(load: Load, keys: int, seconds: int) -> Result:
-    """The option of the load is the length of its pipelines."""
-
-    def counters() -> tuple[float, float, float]:
-        info = valkey_tool("valkey-cli", load.addresses[0], "INFO stats")
-        return (
-            int(re.findall(r"keyspace_misses:(\d+)", info)[0]),
-            sum(usage.cpu_seconds(server.pid) for server in load.servers),
-            sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]),
-        )
-
-    before = counters()
-    words = f"-t get -P {load.option} -c {CLIENTS} -r {keys} --duration {seconds}"
-    text = valkey_tool("valkey-benchmark", load.addresses[0], words)
-    misses, servers, client = (new - old for new, old in zip(counters(), before, strict=True))
-    answers, took = re.findall(r"(\d+) requests completed in ([\d.]+) seconds", text)[0]
-    return Result(int(answers), float(took), [], 0, int(misses), 0, servers, client)
 
 
 def rss_megabytes(servers: Sequence[Server]) -> float:

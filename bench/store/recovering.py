@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from large_values import Client, counters
+from client import Client, counters
 from rounds import Plan, row, spread
 from stores import Node, Tidings
 

@@ -140,25 +140,34 @@ class Tidings(Store):
 
 
 class Kvrocks(Store):
-    def __init__(self, root: Path, stack: ExitStack) -> None:
-        super().__init__("Kvrocks", peers.path("kvrocks"), 1, root, stack)
-        self.flushes = "no"
-        self.start(self.nodes[0])
+    """A primary, and replicas if there are more nodes."""
+
+    def __init__(self, root: Path, stack: ExitStack, count: int = 1) -> None:
+        super().__init__("Kvrocks", peers.path("kvrocks"), count, root, stack)
+        self.flush_each_write("no")
 
     def flush_each_write(self, answer: str = "yes") -> None:
         """Only a start takes this setting, and with it a fill would take minutes."""
         self.flushes = answer
-        self.nodes[0].kill()
-        self.start(self.nodes[0])
+        for node in self.nodes:
+            node.kill()
+            self.start(node)
+        self.settle()
 
     def start(self, node: Node) -> None:
         command = [self.program, "--bind", "127.0.0.1", "--port", str(node.redis_port)]
         command += ["--dir", str(node.directory), "--rocksdb.write_options.sync", self.flushes]
         self.launch(node, command)
-        self.settle()
+        wait("Kvrocks answers", lambda: node.say("PING") == "+PONG")
+        if node is not self.nodes[0]:
+            node.order(f"SLAVEOF 127.0.0.1 {self.nodes[0].redis_port}")
 
     def settle(self) -> None:
-        wait("Kvrocks answers", lambda: self.nodes[0].say("PING") == "+PONG")
+        for node in self.nodes[1:]:
+            wait(f"{node.title} follows", lambda it=node: "link_status:up" in it.say("INFO"))
+
+    def entrances(self) -> list[Node]:
+        return self.nodes[:1]
 
 
 class Valkey(Store):
