@@ -1,7 +1,7 @@
 # `make help` lists the targets. `make verify` only checks, and `make fix` changes files. .ci/run lists what CI runs.
 .PHONY: help debug-build demo demo-locks demo-store demo-sites experiments docs build package release test-package test-release test-crates fix
 .PHONY: check test test-core test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
-.PHONY: verify check-format check-clippy check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
+.PHONY: verify check-format check-clippy check-features check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
 .PHONY: test-agent test-disks test-essential test-machine test-suites test-packaging previous-release
 .PHONY: soak-year bench bench-readme reconcile predict results results-store
 
@@ -114,7 +114,7 @@ WITH_QUIC = --workspace --features tidings-quic/quinn
 test-quic:                  ## the example of a transport over QUIC
 	$(TEST) $(WITH_QUIC) --test quic
 
-verify: check-format check-python check-clippy check-docs check-api check-examples check-loads check-dependencies check-workflows ## checks formatting, lints, docs, licences and the API; changes no source
+verify: check-format check-python check-clippy check-features check-docs check-api check-examples check-loads check-dependencies check-workflows ## checks formatting, lints, docs, licences and the API; changes no source
 
 check-format:
 	$(CARGO) fmt --all --check
@@ -125,11 +125,13 @@ check-python:
 # With tidings-features, these runs share one check of the core.
 LIBRARY = -p tidings -p tidings-features --locked
 
-check-clippy:
-	$(CARGO) clippy -p tidings --locked --no-default-features -- -D warnings
+check-features:
 	for feature in consensus disk encryption serde sites store testing; do \
 		$(CARGO) clippy $(LIBRARY) --no-default-features --features $$feature -- -D warnings || exit; \
 	done
+
+check-clippy:
+	$(CARGO) clippy -p tidings --locked --no-default-features -- -D warnings
 	$(CARGO) clippy $(LIBRARY) --all-targets -- -D warnings # with the API as users see it
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 	$(CARGO) clippy $(WITH_QUIC) --example quic --test quic --locked -- -D warnings

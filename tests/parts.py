@@ -31,6 +31,7 @@ PODS = f"valkey {KUBECTL}"
 API_SERVER = f"etcd kubernetes-server {KUBECTL}"
 PROGRAMS = "valkey python python-programs nodejs node-programs php ruby"
 LIBRARIES = "valkey nodejs node-libraries php"
+WORKERS = "nodejs openfeature-py openfeature-npm"
 PICTURES = "[--pictures FOLDER]"
 # Its clients take all the CPU that they get. Beside other parts it takes three times as long.
 UPGRADE = Part("upgrade/rolling", "upgrade.rolling", 200, MACHINE, on_disk=True)
@@ -68,6 +69,8 @@ PARTS = [
     Part("guides/readme", "guides.readme", 10, LIGHT, root=True),
     Part("guides/production", "guides.production", 85, ORDINARY, "valkey dig", root=True),
     Part("guides/developing", "guides.developing", 5, LIGHT, "valkey dig", root=True),
+    Part("guides/workers", "guides.workers plain", 100, ORDINARY, WORKERS, root=True),
+    Part("guides/workers-secure", "guides.workers secure", 100, ORDINARY, WORKERS, root=True),
     Part("guides/team", "guides.team", 300, ORDINARY, "age", "[SEED [STEPS]]", root=True),
     Part("guides/ansible", "guides.plays", 40, ORDINARY, "ansible-core", root=True),
     Part("guides/ansible-faults", "guides.plays faults", 120, ORDINARY, "ansible-core ansible",

@@ -49,8 +49,8 @@ class Selecting(unittest.TestCase):
 
     def test_a_page_or_data_selects_the_tests_that_read_it(self) -> None:
         for file, program, module in [
-            ("docs/operating/simulator.md", "agent/agent", "plan::"),
-            ("docs/reference/commands.md", "agent/agent", "cli::"),
+            ("bench/experiments/plan.md", "agent/agent", "plan::"),
+            ("docs/reference/commands.md", "agent/agent", "reference::"),
             ("release/data/5653cff.tar.gz", "agent/agent", "releases::"),
             ("fuzz/corpus/store_packet/new", "store/scenarios", "hostile::"),
         ]:

@@ -463,7 +463,12 @@ fn flag_change(choices: &mut Choices<'_>) -> FlagChange {
     match choices.below(6) {
         0 | 1 => FlagChange::Set { kind: ValueType::Integer, value },
         2 => {
-            let share = Share { basis_points: choices.u16(), zone: None, tolerated_points: 0 };
+            let share = Share {
+                basis_points: choices.u16(),
+                zone: None,
+                tolerated_points: 0,
+                service: None,
+            };
             FlagChange::Stage { value, share }
         }
         3 => FlagChange::Promote,

@@ -103,14 +103,14 @@ pub fn signed_facts() -> Samples {
         signed.expect("the proof fits").bytes.to_vec()
     };
     let present: Samples = trusts().into_iter().zip(1..).map(sign).collect();
-    // Releases without issuers set only the lowest bit of the mode, which precedes the signature.
+    // Release 0.9 also sets the second bit of the mode, which precedes the signature.
     let earlier = present.iter().zip(trusts()).map(|(facts, trust)| {
         let mut body = facts[..facts.len() - 64].to_vec();
-        *body.last_mut().expect("a mode") &= 1;
+        *body.last_mut().expect("a mode") |= 2;
         let signature = trust.signer.sign(&verifier().message("member record", &body));
         [&body[..], &signature].concat()
     });
-    earlier.chain(present.clone()).collect()
+    present.iter().cloned().chain(earlier).collect()
 }
 
 pub fn facts(data: &[u8]) {

@@ -1,4 +1,18 @@
 # Makes the hosts match setup.toml. With -e tidings_package=FILE, new hosts also get the package.
+#
+# These options work here, and the variables in all plays:
+#   --check -v                  shows which hosts differ from their folders
+#   --limit a,b                 add --skip-tags finish if the others keep their old secrets for now
+#   --skip-tags restart,finish  puts off the restarts
+#   --skip-tags can-stop        accepts an outage, as with fewer than three voters
+#   SETUP_FOLDER=east           in the environment: another folder than `cluster`
+#
+# Put variables into group_vars/tidings.yml or host_vars/NAME.yml:
+#   ansible_host       where SSH connects (the host's `address`)
+#   tidings_package    the package on your machine; set it for each host if processors differ
+#   tidings_force      whether `setup install` gets --force (false)
+#   tidings_wait       how long to wait for `can-stop` (10m)
+#   tidings_ready_url  what a host polls after a restart (http://127.0.0.1:8500/readyz)
 - name: Deploy the files
   hosts: tidings
   gather_facts: false

@@ -15,7 +15,6 @@ from tests.harness import TIDINGS, Host, Process, add_switches, call, peers, req
 # The last host is Consul's server, which the guide stops last.
 HOSTS = {"10.0.0.1": "one", "10.0.0.2": "two", "10.0.0.3": "three"}
 MIGRATION = [
-    "compare-the-catalogs",
     "run-tidings-alongside-consul",
     "move-the-clients",
     "remove-consul",
@@ -226,8 +225,9 @@ def main() -> None:
     peers.add_script("systemctl", SYSTEMCTL)
     hosts = start_with_consul()
 
-    trial = list(steps("guides/from-consul#mirror-the-services"))
-    guide = [step for section in MIGRATION for step in steps(f"guides/from-consul#{section}")]
+    trial = list(steps("guides/beside-consul#mirror-the-services"))
+    guide = list(steps("guides/beside-consul#compare-the-catalogs"))
+    guide += [step for section in MIGRATION for step in steps(f"guides/from-consul#{section}")]
     removal = next(at for at, step in enumerate(guide) if "stop.conf" in step[1])
     back = next(at for at, step in enumerate(guide) if step[0].startswith("back"))
 

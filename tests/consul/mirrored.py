@@ -101,7 +101,7 @@ class Mirrored:
         deploy = next(step[1] for step in operator.steps if step[1].startswith("deploy()"))
         operator.before += f"\n{deploy}"
 
-        for _, first, second in steps("guides/from-consul#with-a-cluster-from-setup"):
+        for _, first, second in steps("guides/beside-consul#with-a-cluster-from-setup"):
             if first == "cluster/setup.toml":
                 operator.write(first, f"\n{second}{settings}", "a")
             else:

@@ -1,4 +1,4 @@
-"""Follows the trial of docs/guides/from-consul.md, with Traefik and a real Consul that has ACLs.
+"""Follows docs/guides/beside-consul.md, with Traefik and a real Consul that has ACLs.
 
 While the server is down, a Consul agent also restarts, and Tidings must remove no instance.
 """
@@ -43,14 +43,15 @@ def start_with_consul() -> dict[str, Machine]:
 
 
 def follow(hosts: dict[str, Machine], section: str) -> None:
-    follow_guide(hosts, list(steps(f"guides/from-consul#{section}")))
+    follow_guide(hosts, list(steps(f"guides/beside-consul#{section}")))
 
 
 def notice_missing_token(host: Machine) -> None:
     """Without a token, the mirror copies nothing. The status and the comparison must show that."""
     host.type("tidings status | grep -c 'the mirror has no token'", "1")
 
-    *functions, comparison = (step[1] for step in steps("guides/from-consul#compare-the-catalogs"))
+    comparing = steps("guides/beside-consul#compare-the-catalogs")
+    *functions, comparison = (step[1] for step in comparing)
     for function in functions:
         host.type(function)
 
@@ -113,9 +114,9 @@ def main() -> None:
     restart_during_outage(hosts)
 
     # The server runs already.
-    follow_guide(hosts, list(steps("guides/from-consul#undo-the-trial"))[1:])
+    follow_guide(hosts, list(steps("guides/beside-consul#undo-the-trial"))[1:])
     hosts[PROXY].type("consul catalog services | xargs", "consul web")
-    print("the trial of docs/guides/from-consul.md works, and no instance was removed")
+    print("the trial of docs/guides/beside-consul.md works, and no instance was removed")
 
 
 if __name__ == "__main__":

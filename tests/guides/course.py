@@ -1,4 +1,4 @@
-"""Types the commands of the course and of "How gossip works", and compares what they print."""
+"""Types the commands of the course and of the pages on gossip, and compares what they print."""
 
 import re
 
@@ -66,6 +66,7 @@ def main() -> None:
         reader.follow(f"course/{chapter.stem}")
 
     Reader().follow("concepts/how-gossip-works")
+    Reader().follow("../bench/experiments/failures")
 
 
 if __name__ == "__main__":

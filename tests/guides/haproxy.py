@@ -25,7 +25,7 @@ class HAProxy:
 
     def __init__(self, name: str, dns: str, size: int | None) -> None:
         self.name, self.socket = name, pathlib.Path(f"{name}.socket").resolve()
-        files = {path: text for _, path, text in steps("guides/integrations#haproxy")}
+        files = {path: text for _, path, text in steps("integrations/haproxy")}
         config = files["/etc/haproxy/haproxy.cfg"]
         changes = {r"127\.0\.0\.1:8600": dns, r"bind :80\b": f"bind 127.0.0.1:{free_port()}"}
         if size:

@@ -1,4 +1,4 @@
-"""Follows docs/start/production.md on fresh hosts, and checks what each section promises.
+"""Follows docs/start/production.md and docs/operating/hosts.md, and checks what they promise.
 
 The package's script prepares each host. Stand-ins replace SSH, and run the lines of the unit as
 its user, without its sandbox. No command of the page gets a second attempt.
@@ -27,6 +27,9 @@ from tests.harness import (
 
 ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "web-1": "10.0.0.4"}
 SERVICES = ". cluster/env; tidings services web"
+GROUP = '[[groups]]\nname = "app"\nnames = "app-*"\nservices = ["app"]\nsecrets = "issuer"\n'
+# The lines that a command adds if the agents are slow.
+ONLY_IF_SLOW = r"(?m)^tidings: (waiting for|warning: \S+ is down, slow or not ready,) .*\n"
 SYSTEMCTL = """#!/bin/sh
 as_user="setpriv --reuid {User} --regid {Group} --init-groups --no-new-privs env {Environment}"
 case "$1" in
@@ -65,6 +68,29 @@ exec cp $keep "${@:1:$#-1}" "../${to%%:*}${to#*:}"
 """
 
 
+def life_of_cluster() -> list[tuple[str, str, str]]:
+    """The steps of both pages in the order in which a cluster meets them, and an added group."""
+    page = list(steps("start/production"))
+    renewal = list(steps("start/production#renew-the-certificates"))
+    restore = list(steps("start/production#restore-the-cluster"))
+    restart, *_ = steps("operating/hosts#restart-a-host")
+
+    start = page[: -len(renewal + restore)]
+    change = len(start) - len(list(steps("start/production#change-the-files-of-the-hosts")))
+    admit = ["tidings setup apply cluster", "tidings setup finish cluster", "deploy"]
+    return [
+        *start[:change],
+        restart,
+        *start[change:],
+        *steps("operating/hosts#add-a-host"),
+        ("cluster/setup.toml", "cluster/setup.toml", GROUP),
+        *(("", command, "") for command in admit),
+        *renewal,
+        *steps("operating/hosts#remove-a-host"),
+        *restore,
+    ]
+
+
 def make_hosts(addresses: dict[str, str], program: Path, variables: str = "") -> dict[str, Host]:
     unit = (CHECKOUT / "packaging/tidings.service").read_text()
     environment = " ".join([variables, *re.findall(r"(?m)^Environment=(.*)$", unit)])
@@ -99,10 +125,10 @@ def install(addresses: dict[str, str] = ADDRESSES) -> dict[str, Host]:
 
 
 class Operator(Host):
-    def __init__(self, page: str = "start/production") -> None:
+    def __init__(self, page: str | None = None) -> None:
         super().__init__("operator", "10.0.0.100")
         self.write("/etc/hosts", "".join(f"{ip} {name}\n" for name, ip in ADDRESSES.items()), "a")
-        self.steps = list(steps(page))
+        self.steps = list(steps(page)) if page else life_of_cluster()
         self.before = "set -e"
 
     def type(self, command: str) -> str:
@@ -116,8 +142,7 @@ class Operator(Host):
                 self.write(command, f"\n{expected}", "a")
                 continue
 
-            # These lines appear only if the agents are slow.
-            printed = re.sub(r"(?m)^tidings: waiting for .*\n", "", self.type(command))
+            printed = re.sub(ONLY_IF_SLOW, "", self.type(command))
             pattern = re.escape(expected or "…").replace("…", ".*")
             require(re.fullmatch(pattern, printed, re.DOTALL), f"`{command}` printed\n{printed}")
             if command.startswith((". ", "deploy()")):

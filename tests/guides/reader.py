@@ -62,7 +62,7 @@ def follow(page):
     subprocess.run(["mount", "--bind", "etc", "/etc"], check=True)
     run(BEFORE)
     run("systemctl restart tidings")
-    for _, first, second in steps(f"guides/integrations#{page}"):
+    for _, first, second in steps(f"integrations/{page}"):
         if first.startswith("/etc/"):
             path = pathlib.Path(first)
             path.parent.mkdir(parents=True, exist_ok=True)

@@ -18,6 +18,7 @@ from tests.store.trials import faketime
 from . import enrolled
 from .ledger import AGENT, Ledger
 from .playbook import Player, bare_hosts, running_version, secret_words
+from .production import life_of_cluster
 
 NAMES = ["a", "b", "c", "web-1", "d", "e", "f", "web-2", "app-1", "app-2"]
 ADDRESSES = {name: f"10.0.0.{place + 1}" for place, name in enumerate(NAMES)}
@@ -25,8 +26,8 @@ TOKENS = ["operator.token", "recovery.token", "metrics.token", "dns.token"]
 SECRETS = [*TOKENS, "redis.password", "keyring", "tls-ca.pem"]
 VOTER_SECRETS = "keyring,metrics-token,dns-token,recovery-token,redis-password,issuer"
 DEPLOY = "deploy.yml -e tidings_package=tidings.deb"
-PRODUCTION = list(steps("start/production"))
-ROTATING = list(steps("operating/certificates"))
+PRODUCTION = life_of_cluster()
+ROTATING = [*steps("operating/hosts"), *steps("operating/certificates")]
 REQUEST = "openssl req -x509 -newkey rsa:2048 -nodes -days 3650"
 COMPANY = f"""set -e; next=cluster/authority/next-tls-ca
     {REQUEST} -subj /O=Company/CN=Root -keyout root.key -out root.pem
@@ -99,7 +100,9 @@ class Year:
         self.type(PRODUCTION[start : end + 1], names or {})
 
     def do(self, task: str, names: dict[str, str] | None = None) -> None:
-        self.type([step for step in ROTATING if step[0] == task], names or {})
+        labelled = [step for step in ROTATING if step[0] == task]
+        require(labelled, f"the manual has no block with the label {task}")
+        self.type(labelled, names or {})
 
     def check(self, step: str) -> None:
         present = {(name, self.me.read(name)) for name in SECRETS}

@@ -244,6 +244,9 @@ PEERS = {
     "ansible": Peer(pip, "ansible==12.3.0 --no-deps --no-compile"),  # for community.general
     "ansible-core": Peer(pip, "ansible-core==2.19.15 cryptography==51.0.1"),
     "grpcio-health-checking": Peer(pip, "grpcio-health-checking"),
+    "openfeature-py": Peer(
+        pip, "openfeature-sdk==0.11.0 openfeature-provider-ofrep==0.3.0 requests-sse==0.5.3"
+    ),
     "py-consul": Peer(pip, "py-consul"),
     "python-consul": Peer(pip, "python-consul"),
     "python-programs": Peer(
@@ -280,6 +283,9 @@ PEERS = {
     ),
     "node-redis": Peer(npm, "redis4@npm:redis@4 redis5@npm:redis@5 redis6@npm:redis@6"),
     "npm": Peer(npm, "consul"),
+    "openfeature-npm": Peer(
+        npm, "@openfeature/server-sdk@1.23.0 @openfeature/ofrep-provider@0.1.3 eventsource@5.1.9"
+    ),
     "redis-npm": Peer(npm, "ioredis@6 redis@6 express@5 express-session@1 connect-redis@9"),
 }
 PROGRAMS = {Path(it).name: (name, it) for name in PEERS for it in PEERS[name].programs.split()}

@@ -11,8 +11,8 @@ AGENT_SETTINGS = "/etc/tidings/agent.toml"
 
 class Guide:
     def __init__(self, name: str, page: str = "") -> None:
-        """Without a page, the guide is the section of that name among the integrations."""
-        page = page or f"guides/integrations#{name}"
+        """Without a page, the guide is the page of that name among the integrations."""
+        page = page or f"integrations/{name}"
         self.name, self.secret = name, "SECRET"
         self.steps = [(first, second) for _, first, second in steps(page)]
 

@@ -6,7 +6,7 @@ import socket
 import threading
 import time
 
-from tests.harness import require, steps, wait
+from tests.harness import CHECKOUT, require, steps, wait
 
 from .guest import NEIGHBOUR, Guest, attempt_here
 
@@ -37,6 +37,13 @@ def operate(command: str) -> str:
 
 def file_of(page: str, name: str) -> tuple[str, str]:
     return next((path, text) for _, path, text in steps(page) if path.endswith(name))
+
+
+def drop_in_for_ping() -> str:
+    """The lines that the comments of the unit advise."""
+    unit = (CHECKOUT / "packaging/tidings.service").read_text()
+    advice = unit.split("for ping:")[1].split("\n# For ")[0]
+    return "\n".join(["[Service]", *re.findall(r"\w+=.*", advice), ""])
 
 
 def follow_guide(guest: Guest) -> None:
@@ -130,7 +137,7 @@ def try_checks(guest: Guest) -> None:
         guest.run("systemctl show --property MainPID tidings") == process, "the agent was stopped"
     )
 
-    guest.write(*file_of("start/installing", "ping.conf"))
+    guest.write(f"{DROP_INS}/ping.conf", drop_in_for_ping())
     guest.run("rm /home/full; systemctl daemon-reload; systemctl restart tidings")
     changes = guest.run("journalctl -u tidings -o cat | grep -c 'slow.*critical' || true")
     require(health("slow") == "passing", f"a restart makes a check critical ({changes} times)")
@@ -156,7 +163,7 @@ def serve_other_names() -> None:
 
 def try_dns(guest: Guest) -> None:
     threading.Thread(target=serve_other_names, daemon=True).start()
-    guest.write(*file_of("guides/integrations#haproxy", "tidings-dns.service"))
+    guest.write(*file_of("guides/dns", "tidings-dns.service"))
     guest.run("rm -f /etc/resolv.conf; systemctl enable --now tidings-dns")
 
     for path, text in RESOLVERS.items():

@@ -251,11 +251,11 @@ def check_files() -> None:
     listed = first_column("operating/monitoring")
     require(alerts == listed, f"the manual lists each rule: {alerts ^ listed}")
     selected = "|".join(re.findall(r'alarm=~"(.*?)"', RULES))
-    alarms = first_column("reference/alarms", "## Alarms")
+    alarms = alarm_names("## Alarms")
     others = {it for it in alarms if not re.fullmatch(selected, it)}
     require(others == ALARMS_WITHOUT_RULE, f"alarms and rules: {others ^ ALARMS_WITHOUT_RULE}")
     named = re.findall(r'\b(?:problem: |name[!=~]+")([\w|]+)', RULES + RULE_TESTS)
-    unknown = set("|".join(named).split("|")) - first_column("reference/alarms")
+    unknown = set("|".join(named).split("|")) - alarm_names()
     require(not unknown, f"the manual lists each problem: {unknown}")
     for command in set(re.findall(r"`tidings ([a-z -]*[a-z])", RULES + json.dumps(DASHBOARD))):
         call([TIDINGS, *command.split(), "--help"], stdout=subprocess.DEVNULL)
@@ -286,7 +286,7 @@ def check_series(prometheus: Prometheus) -> None:
     texts += [target["expr"] for panel in PANELS for target in panel["targets"]]
     found = re.findall(r"\b((?:tidings|process)_\w+|up|ALERTS)\b(?:\{(.*?)\})?", "\n".join(texts))
     selectors = set()
-    alarms = {f'alarm="{it}"' for it in first_column("reference/alarms")}
+    alarms = {f'alarm="{it}"' for it in alarm_names()}
     for name, labels in found:
         # check_files compares the patterns for alarms with the list of all alarms.
         kept = [it for it in re.split(r", ?", labels) if not re.match("job|instance|alarm=~", it)]
@@ -333,6 +333,12 @@ def filled(expression: str, cluster: str) -> str:
     """Replaces the variables, as Grafana does."""
     values = {"job": cluster, "instance": ".*", "__rate_interval": "5s", "__range": "1h"}
     return re.sub(r"\$(\w+)", lambda variable: values[variable[1]], expression)
+
+
+def alarm_names(heading: str = "## Problems") -> set[str]:
+    """The names of the problems and alarms in the reference, from this heading on."""
+    text = (CHECKOUT / "docs/reference/alarms.md").read_text().split(heading, 1)[1]
+    return set(re.findall(r"^### `(\w+)`$", text, re.MULTILINE))
 
 
 def first_column(page: str, heading: str = "#") -> set[str]:

@@ -1,8 +1,9 @@
 """Compares random subscriptions and messages, by clients at different agents, with one Valkey."""
 
 import random
+import time
 
-from tests.harness import require
+from tests.harness import require, wait
 from tests.redis.comparison import VALUES, Command, Connection, Reply
 
 WORDS = {
@@ -16,6 +17,8 @@ LISTENING = """SUBSCRIBE c, SUBSCRIBE c c, PSUBSCRIBE p, PSUBSCRIBE p p, SSUBSCR
 PUBLISHING = """PUBLISH c v, PUBLISH c v, PUBLISH c v, SPUBLISH c v, PUBLISH c, PUBSUB NUMSUB c c,
     PUBSUB NUMPAT, PUBSUB CHANNELS, PUBSUB CHANNELS p, PUBSUB SHARDCHANNELS, PUBSUB SHARDNUMSUB c"""
 MARK = (b"$", b"mark")
+# After so many seconds, an agent answers without another one that is still silent.
+PATIENCE = 0.5
 
 
 def drain(client: Connection, commands: list[Command]) -> list[Reply]:
@@ -41,6 +44,7 @@ def normal(command: Command, replies: list[Reply]) -> object:
 def compare_channels(agents: list[int], valkey: int, seed: int, count: int) -> None:
     """The first client publishes, and the others subscribe, one of them at the same agent."""
     chance, history = random.Random(seed), list[tuple[int, Command]]()
+    stalls = list[Command]()
     pairs = [
         (Connection(port, 2 + (seed + n) % 2), Connection(valkey, 2 + (seed + n) % 2))
         for n, port in enumerate([chance.choice(agents), *agents])
@@ -51,7 +55,16 @@ def compare_channels(agents: list[int], valkey: int, seed: int, count: int) -> N
 
     def step(client: int, command: Command) -> None:
         history.append((client, command))
-        same(*(normal(command, drain(it, [command])) for it in pairs[client]))
+        began = time.monotonic()
+        replies = [normal(command, drain(it, [command])) for it in pairs[client]]
+        if client == 0 and time.monotonic() - began >= PATIENCE:
+            # A busy host has stalled an agent. The count may lack it, but no message may be lost.
+            stalls.append(command)
+            require(len(stalls) <= 3, f"seed {seed}: the agents have stalled at {stalls}")
+            question = [b"PUBSUB", b"NUMPAT"]
+            wait("all agents answer", lambda: drain(pairs[0][0], [question])[0][0] == b":")
+        else:
+            same(*replies)
         for ours, theirs in pairs:
             messages = drain(theirs, [])
             same(sorted(ours.reply() for _ in messages), sorted(messages))

@@ -1,4 +1,4 @@
-"""Follows docs/operating/disaster-recovery.md with real agents: tests/store/run restoring [CASE...]
+"""Follows docs/operating/lost-cluster.md with real agents: tests/store/run restoring [CASE...]
 
 Each case has its own cluster on loopback. They run at once, because most of their time goes into
 waiting until tombstones are collected.
@@ -19,7 +19,7 @@ from typing import Any
 from tests.harness import LONG_PATIENCE, Cluster, request, require, steps, wait_long
 from tests.store import disks
 
-COMMANDS = [command for _, command, _ in steps("operating/disaster-recovery#restoring-a-cluster")]
+COMMANDS = [command for _, command, _ in steps("operating/lost-cluster")]
 MEMBER = ["--voter", "--store"]
 CONSENSUS = "/v1/tidings/consensus"
 KEYS = 100
@@ -119,7 +119,7 @@ class Members(Cluster):
             disks.snapshot(agent.process.process, agent.data, self.folder / name)
 
     def restore(self, names: str) -> None:
-        """Steps 2 to 4 of the page, without the last command. c has the latest log."""
+        """Steps 2 to 5 of "Restore all hosts", without the last command. c has the latest log."""
         self.kill(names)
         for name in names:
             disks.roll_back(self.agents[name].data, self.folder / name)
@@ -300,7 +300,7 @@ def main() -> None:
     require(set(names) <= CASES.keys(), f"the cases are {', '.join(CASES)}")
     with ThreadPoolExecutor(len(names)) as pool:
         results = list(pool.map(passes, names))
-    require(all(results), "docs/operating/disaster-recovery.md")
+    require(all(results), "docs/operating/lost-cluster.md")
     untested = set(COMMANDS) - followed
     require(sys.argv[1:] or not untested, f"no case runs {untested}")
 

@@ -114,7 +114,7 @@ class Trials:
 
     def restore(self, hosts: list[Host], lost: Host | None = None) -> None:
         """Takes snapshots at different moments, before and after a collection, and restores them
-        as docs/operating/disaster-recovery.md says."""
+        as docs/operating/lost-cluster.md says."""
         since, late = {}, hosts[len(hosts) // 2 + 1 :]
         with tempfile.TemporaryDirectory(dir=".") as folder:
             for host in hosts:

@@ -14,7 +14,7 @@ from tests.harness import CHECKOUT, add_switches, eventually, require, steps, wa
 NAMES = ["a", "b", "c", "web-1", "web-2", "d", "e", "f"]
 ADDRESSES = {name: f"10.0.0.{place}" for place, name in enumerate(NAMES, 1)}
 SURVIVORS = ["web-1", "web-2"]
-STEPS = list(steps("operating/disaster-recovery#restore-after-losing-all-voters"))
+STEPS = list(steps("operating/lost-quorum#restore-after-losing-all-voters"))
 RESTORE = "TIDINGS_TOKEN=$(cat cluster/recovery.token) tidings restore monday"
 KILL = "kill -9 $(cat /run/tidings.pid); rm -r /run/tidings.pid /run/tidings"
 

@@ -148,6 +148,14 @@ class Upgrade:
                 wait(f"step {step}: {agent.name} has {what} ({agent.process.log})", holds)
         assert command(writer, "status", "--wait", "--timeout", "20s"), f"step {step}: the fingerprints differ"
 
+    def check_stage(self):
+        """Members of 0.9 would not stop a stage when its service fails."""
+        upgraded = [agent for agent in self.agents if agent.binary == TIDINGS]
+        if 0 < len(upgraded) < len(self.agents):
+            stage = {"value": "0", "percent": 100, "service": "web"}
+            status, text = request(upgraded[0].http, "PUT", "/v1/tidings/flags/step/stage", stage)
+            assert status == 409 and "release 0.9" in text, f"step {self.steps}: {status} {text}"
+
     def check_commands(self, binary):
         """The command line of one release can read from the agents of the other."""
         for words in ["members", "status", "keyring list", "services", "anomalies", "why a", "kv list", "flag list",
@@ -208,6 +216,7 @@ def run(name, previous, flags, rounds):
             for agent in agents[:count]:
                 cluster.replace(agent, binary, next(endings))
             cluster.check_commands(previous)
+            cluster.check_stage()
             for step in steps:
                 step(ordering)
         cluster.check_history()

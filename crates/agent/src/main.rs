@@ -24,7 +24,7 @@ fn main() -> ExitCode {
     let prepared = name_service::use_built_in().map_err(Failure::Failed);
     match prepared.and_then(|()| tidings_cli::run(args, &daemon)) {
         Ok(()) | Err(Failure::PipeClosed) => ExitCode::SUCCESS,
-        Err(Failure::Failed(text)) => {
+        Err(Failure::Failed(text) | Failure::Refused(_, text)) => {
             log::print_failure(&text);
             ExitCode::from(1)
         }

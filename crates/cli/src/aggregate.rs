@@ -50,6 +50,9 @@ pub(crate) enum Aggregate {
         /// Include the number in quantiles.
         #[arg(long)]
         quantiles: bool,
+        /// Withdraw the number after this time, such as 30s, unless it is put again.
+        #[arg(long, value_name = "DURATION", value_parser = super::flags::word)]
+        ttl: Option<String>,
     },
     /// Remove the number that this agent's node contributes.
     Withdraw {
@@ -91,12 +94,14 @@ pub(crate) fn run(agent: &Client, command: Aggregate) -> Result<(), Failure> {
             let quantile = |it: Estimate| it.quantiles?.remove(&q.to_string())?.map(rounded);
             show(agent, &path, of.json, quantile, lacking)
         }
-        Aggregate::Put { name, value, quantiles } => {
+        Aggregate::Put { name, value, quantiles, ttl } => {
             if !value.is_finite() {
                 return Err(Failure::Misuse(format!("VALUE {value}: expected a finite number")));
             }
             let asked = to_json(&Contribution { value, quantiles })?;
-            let (host, _) = block_on(agent.change_host(Method::PUT, &path(&name), asked))?;
+            let query = ttl.map_or(String::new(), |ttl| format!("?ttl={}", segment(&ttl)));
+            let path = path(&name) + &query;
+            let (host, _) = block_on(agent.change_host(Method::PUT, &path, asked))?;
             confirm(&format!("{host} contributes {value} to {name:?}"))
         }
         Aggregate::Withdraw { name } => {

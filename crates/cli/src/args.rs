@@ -157,7 +157,7 @@ pub(crate) enum Command {
 }
 
 /// The definition of the command line, with its aliases and examples.
-pub(crate) fn definition() -> clap::Command {
+pub fn definition() -> clap::Command {
     super::examples::add(aliases::add(Args::command()))
 }
 

@@ -7,7 +7,7 @@ use hyper::{Method, StatusCode};
 use tidings_server::api::can_stop::CanStop;
 use tidings_server::failure::{Failure, print_error};
 
-use super::client::{Answer, Client, refused, segment};
+use super::client::{Answer, Client, segment};
 use super::flags::Json;
 use super::input::read_json;
 use super::output::{plain, print_json, print_line, to_json, warn};
@@ -76,7 +76,7 @@ async fn last_answer(agent: &Client, flags: &Flags) -> Result<CanStop, Failure> 
 fn read(answer: &Answer) -> Result<CanStop, Failure> {
     match answer.status {
         StatusCode::OK => read_json(&answer.body),
-        status => Err(refused(status, plain(String::from_utf8_lossy(&answer.body).trim()))),
+        _ => Err(answer.refusal()),
     }
 }
 

@@ -3,6 +3,7 @@
 mod environment;
 mod heartbeats;
 mod hidden;
+mod watching;
 
 use std::error::Error;
 use std::io::{self, ErrorKind, Read};
@@ -17,8 +18,9 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tidings_proto::base::searched;
 use tidings_server::api::members::NODE_HEADER;
-use tidings_server::failure::Failure;
+use tidings_server::failure::{ErrorCode, Failure};
 use tidings_server::outbound::dial;
 use tidings_server::outbound::{ClientTls, Stream};
 use tidings_server::text;
@@ -27,6 +29,7 @@ use tokio::runtime::Runtime;
 use self::environment::{AGENT, CONSUL, Peer, bearer};
 use self::heartbeats::Heartbeats;
 pub(crate) use self::hidden::IfHidden;
+pub(crate) use self::watching::{Known, Update};
 use crate::output::plain;
 
 const CONNECT_WAIT: Duration = Duration::from_secs(3);
@@ -52,6 +55,8 @@ pub(crate) struct Client {
     token: Option<HeaderValue>,
     /// The client session: sent with each request, and replaced by the one in the answer.
     session: Option<Arc<Mutex<String>>>,
+    /// Where a stream resumes.
+    last_event_id: Option<String>,
     /// The parameters that lead each request to another site.
     site: Option<String>,
     if_hidden: IfHidden,
@@ -70,12 +75,33 @@ pub(crate) struct Answer {
 impl Answer {
     /// The body of a successful answer. Any other is a failure with the agent's text.
     pub(crate) fn into_body(self) -> Result<Bytes, Failure> {
-        if self.status.is_success() {
-            return Ok(self.body);
+        if self.status.is_success() { Ok(self.body) } else { Err(self.refusal()) }
+    }
+
+    /// A failed request as a failure of the command: a bad request is misuse.
+    pub(crate) fn refusal(&self) -> Failure {
+        let text = Vec::from_iter(String::from_utf8_lossy(&self.body).trim().lines().map(plain));
+        let text = if text.is_empty() { self.status.to_string() } else { text.join("\n") };
+        match (self.status, self.code()) {
+            (StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE, _) => Failure::Misuse(text),
+            (_, Some(code)) => Failure::Refused(code, text),
+            (_, None) => Failure::Failed(text),
         }
-        let text = String::from_utf8_lossy(&self.body).trim().to_owned();
-        let text = if text.is_empty() { self.status.to_string() } else { text };
-        Err(refused(self.status, text))
+    }
+
+    /// An agent of 0.9 sends no code, but begins its text with words that never change.
+    pub(crate) fn code(&self) -> Option<ErrorCode> {
+        if let Some(name) = self.headers.get(ErrorCode::HEADER) {
+            return ErrorCode::named(name.as_bytes());
+        }
+        let fixed = [
+            (searched::DENIED, ErrorCode::Denied),
+            (searched::ACL_NOT_FOUND, ErrorCode::UnknownToken),
+            (searched::NO_QUORUM, ErrorCode::NoQuorum),
+            (searched::OUTCOME_UNKNOWN, ErrorCode::OutcomeUnknown),
+        ];
+        let found = fixed.into_iter().find(|(words, _)| self.body.starts_with(words.as_bytes()));
+        found.filter(|_| !self.status.is_success()).map(|(_, code)| code)
     }
 }
 
@@ -113,6 +139,7 @@ impl Client {
             answer_wait: ANSWER_WAIT,
             token,
             session: None,
+            last_event_id: None,
             site: None,
             if_hidden: IfHidden::GoOn,
             was_denied: Arc::default(),
@@ -253,7 +280,8 @@ impl Client {
     ) -> Result<Events, Failure> {
         let begun = async { self.successful(self.send(method, path, body).await?).await };
         let body = self.in_time(begun).await?;
-        Ok(Events { body, buffer: Vec::new(), heartbeats: Heartbeats::new(), agent: self.clone() })
+        let (heartbeats, agent) = (Heartbeats::new(), self.clone());
+        Ok(Events { body, buffer: Vec::new(), data: None, id: None, heartbeats, agent })
     }
 
     /// Reads a long answer as it arrives. This blocks, so it must be called outside a runtime.
@@ -272,8 +300,8 @@ impl Client {
     async fn successful(&self, response: Response<Incoming>) -> Result<Incoming, Failure> {
         let (head, body) = response.into_parts();
         if !head.status.is_success() {
-            let text = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-            return Err(refused(head.status, String::from_utf8_lossy(&text).into_owned()));
+            let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+            return Err(Answer { status: head.status, headers: head.headers, body }.refusal());
         }
 
         self.warn_if_hidden(&head.headers);
@@ -298,6 +326,9 @@ impl Client {
         }
         if let Some(session) = self.session() {
             request = request.header(SESSION, session);
+        }
+        if let Some(id) = &self.last_event_id {
+            request = request.header("last-event-id", id);
         }
         let request = request
             .body(Full::new(body))
@@ -402,6 +433,9 @@ pub(crate) fn runtime() -> Result<Runtime, Failure> {
 pub(crate) struct Events {
     body: Incoming,
     buffer: Vec<u8>,
+    /// The fields of an event that is still incomplete.
+    data: Option<Vec<u8>>,
+    id: Option<String>,
     heartbeats: Heartbeats,
     agent: Client,
 }
@@ -416,7 +450,14 @@ impl Events {
                 let line: Vec<u8> = self.buffer.drain(..=searched + end).collect();
                 searched = 0;
                 if let Some(data) = line.strip_prefix(b"data:") {
-                    return Ok(data.trim_ascii().to_vec());
+                    self.data = Some(data.trim_ascii().to_vec());
+                } else if let Some(id) = line.strip_prefix(b"id:") {
+                    self.id = Some(String::from_utf8_lossy(id.trim_ascii()).into_owned());
+                } else if line.trim_ascii().is_empty() {
+                    self.agent.last_event_id = self.id.take().or(self.agent.last_event_id.take());
+                    if let Some(data) = self.data.take() {
+                        return Ok(data);
+                    }
                 }
             }
             searched = self.buffer.len();
@@ -430,14 +471,6 @@ impl Events {
                 self.buffer.extend_from_slice(data);
             }
         }
-    }
-}
-
-/// A failed request as a failure of the command: a bad request is misuse.
-pub(crate) fn refused(status: StatusCode, text: String) -> Failure {
-    match status {
-        StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Failure::Misuse(text),
-        _ => Failure::Failed(text),
     }
 }
 

@@ -5,12 +5,11 @@ use std::time::Duration;
 use clap::Subcommand;
 use hyper::Method;
 use hyper::body::Bytes;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tidings_server::api::flags::{self as api, AlarmRequest, SetRequest, Stage, StageRequest};
-use tidings_server::api::watch::{Line, Record};
-use tidings_server::failure::{Failure, print_error};
+use tidings_server::failure::Failure;
 
-use super::client::{Client, segment};
+use super::client::{Client, Known, Update, segment};
 use super::flags::{how_many, timeout, word};
 use super::input::read_json;
 use super::output::{confirm, plain, print_json, print_line, table, to_json, warn};
@@ -64,12 +63,16 @@ pub(crate) enum Flag {
         /// [default: 0].
         #[arg(long, value_name = "PERCENT", value_parser = tolerance)]
         tolerate: Option<f64>,
+        /// Stop when this service turns critical on the selected nodes. Only those that run it
+        /// count.
+        #[arg(long = "service", value_name = "NAME")]
+        watched: Option<String>,
         #[command(flatten)]
         selector: Selector,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Give all nodes the staged value.
+    /// Give all nodes the staged value, and print the one that it replaces.
     Promote {
         /// The name of the flag.
         name: String,
@@ -127,18 +130,21 @@ pub(crate) fn run(agent: &Client, command: Flag) -> Result<(), Failure> {
             let asked = to_json(&SetRequest { r#type: kind, value: value.into() })?;
             send_change(agent, (Method::PUT, &path(&name, "")), asked, &wait)
         }
-        Flag::Stage { name, value, percent, tolerate, selector, wait } => {
+        Flag::Stage { name, value, percent, tolerate, watched: service, selector, wait } => {
             if !(0.01..=100.0).contains(&percent) {
                 let text = format!("--percent {percent}: expected 0.01 to 100");
                 return Err(Failure::Misuse(text));
             }
             let zone = selector.only_zone()?;
-            let asked = to_json(&StageRequest { value: value.into(), percent, zone, tolerate })?;
+            let asked =
+                to_json(&StageRequest { value: value.into(), percent, zone, tolerate, service })?;
             send_change(agent, (Method::PUT, &path(&name, "/stage")), asked, &wait)?;
             report_stage(agent, &name)
         }
         Flag::Promote { name, wait } => {
-            send_change(agent, (Method::PUT, &path(&name, "/promote")), Vec::new(), &wait)
+            let old: api::Flag = read_json(&block_on(agent.get(&path(&name, "")))?)?;
+            send_change(agent, (Method::PUT, &path(&name, "/promote")), Vec::new(), &wait)?;
+            print_line(&format!("promoted; the value before was {}", shown(&old.base)))
         }
         Flag::Rollback { name, wait } => {
             send_change(agent, (Method::PUT, &path(&name, "/rollback")), Vec::new(), &wait)
@@ -218,19 +224,31 @@ fn list(agent: &Client, json: bool) -> Result<(), Failure> {
 }
 
 async fn watch(agent: &Client, json: bool) -> Result<(), Failure> {
-    let mut events = agent.events("/v1/tidings/watch?types=flag").await?;
+    let (mut lines, mut known) = (agent.watch("types=flag&synced").await?, Known::default());
     loop {
-        let line = events.next().await?;
-        match read_json::<Line>(&line)?.record {
-            Record::Lagged { .. } => print_error("some changes were lost: list the flags again"),
-            Record::Flag { .. } if json => print_json(&line)?,
-            Record::Flag { name, value, .. } => print_line(&plain(&match value {
-                Some(value) => format!("{name} = {value}"),
-                None => format!("{name} deleted"),
-            }))?,
-            _ => {}
+        let line = lines.next().await?;
+        match known.take(read_json(&line)?) {
+            Update::Nothing => {}
+            Update::Changed(..) if json => print_json(&line)?,
+            Update::Changed(name, value) => print_change(&name, value)?,
+            Update::Gone(names) if json => {
+                for name in names.iter().map(|name| String::from_utf8_lossy(name)) {
+                    let line = json!({ "type": "flag", "name": name, "value": null,
+                        "value_type": null, "typed": null, "at_ms": tidings_server::os::unix_ms() });
+                    print_json(&to_json(&line)?)?;
+                }
+            }
+            Update::Gone(names) => names.iter().try_for_each(|name| print_change(name, None))?,
         }
     }
+}
+
+fn print_change(name: &[u8], value: Option<String>) -> Result<(), Failure> {
+    let name = String::from_utf8_lossy(name);
+    print_line(&plain(&match value {
+        Some(value) => format!("{name} = {value}"),
+        None => format!("{name} deleted"),
+    }))
 }
 
 fn describe_stage(stage: &Stage) -> String {
@@ -243,8 +261,9 @@ fn describe_stage(stage: &Stage) -> String {
         None | Some(0) => String::new(),
         Some(count) => format!(" ({count} failed so far)"),
     };
+    let service = stage.service.as_ref().map_or(String::new(), |it| format!(", watching {it}"));
     let text = format!(
-        "{} at {} %{zone}{members}{tolerance}{failures}",
+        "{} at {} %{zone}{members}{tolerance}{failures}{service}",
         shown(&stage.value),
         stage.percent
     );

@@ -1,6 +1,5 @@
 //! Flags and parsers that several commands share.
 
-use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
@@ -44,7 +43,7 @@ pub(super) fn site(typed: &str) -> Result<String, &'static str> {
 }
 
 /// A word that the agent or the command checks later, in any case and with stray spaces.
-pub(super) fn word(text: &str) -> Result<String, Infallible> {
+pub(super) fn word(text: &str) -> Result<String, !> {
     Ok(tidings_server::text::word(text))
 }
 

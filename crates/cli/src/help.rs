@@ -70,7 +70,7 @@ pub(crate) fn all(program: &Command) -> String {
 }
 
 /// The tasks with their commands.
-fn groups(program: &Command) -> impl Iterator<Item = (&'static str, Vec<&Command>)> {
+pub fn groups(program: &Command) -> impl Iterator<Item = (&'static str, Vec<&Command>)> {
     let find = |name: &&str| shown(program).find(|command| command.get_name() == *name);
     GROUPS.map(|(task, names)| (task, Vec::from_iter(names.iter().filter_map(find)))).into_iter()
 }

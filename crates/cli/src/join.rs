@@ -34,7 +34,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
                 host = name;
                 joined.push(addr);
             }
-            Err(Failure::Failed(text)) => failed.push(text),
+            Err(Failure::Failed(text) | Failure::Refused(_, text)) => failed.push(text),
             Err(other) => return Err(other),
         }
     }

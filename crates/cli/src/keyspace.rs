@@ -9,7 +9,7 @@ use tidings_server::failure::Failure;
 use tidings_server::memory::in_units;
 use tidings_settings::duration;
 
-use super::client::{Client, refused, segment};
+use super::client::{Client, segment};
 use super::flags::word;
 use super::input::read_json;
 use super::output::{plain, print_json, print_line, table, to_json};
@@ -62,7 +62,7 @@ pub(crate) fn run(agent: &Client, command: Keyspace) -> Result<(), Failure> {
                     if answer.status == hyper::StatusCode::NOT_IMPLEMENTED {
                         return Err(Failure::Misuse(text));
                     }
-                    Err(refused(answer.status, text))
+                    Err(answer.refusal())
                 }
             }
         }

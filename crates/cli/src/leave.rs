@@ -11,7 +11,7 @@ use tidings_server::api::leave::Left;
 use tidings_server::failure::{Failure, print_error};
 use tokio::time::timeout;
 
-use super::client::{Answer, Client, refused};
+use super::client::{Answer, Client};
 use super::input::{agree, read_json};
 use super::output::{plain, print_line};
 use super::progress::Progress;
@@ -37,7 +37,7 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     }
     let left: Left = match answer.status {
         StatusCode::OK => read_json(&answer.body)?,
-        status => return Err(refused(status, plain(String::from_utf8_lossy(&answer.body).trim()))),
+        _ => return Err(answer.refusal()),
     };
     left.warnings.iter().for_each(|warning| print_error(&format!("warning: {}", plain(warning))));
     print_line(&format!("{} has left the cluster and is stopping", agent.host_in(&answer)))

@@ -65,8 +65,9 @@ use tidings_server::failure::Failure;
 use self::args::Command;
 use self::client::Client;
 
-pub use self::args::{Args, parse};
+pub use self::args::{Args, definition, parse};
 pub use self::daemon::Daemon;
+pub use self::help::groups;
 
 /// Runs the command of a command line.
 pub fn run(args: Args, daemon: &Daemon) -> Result<(), Failure> {
@@ -125,9 +126,9 @@ fn call(agent: Result<Client, Failure>, command: Command, daemon: &Daemon) -> Re
         Command::Query(flags) => query::run(&agent?, &flags),
         Command::Monitor(flags) => monitor::run(&agent?, &flags),
         Command::KubernetesReporter(flags) => kubernetes::run(&agent?, &flags),
-        Command::Completions(flags) => manual::completions(&flags, args::definition()),
+        Command::Completions(flags) => manual::completions(&flags, definition()),
         Command::Version => help::version(),
-        Command::Man(flags) => manual::pages(&flags, args::definition()),
+        Command::Man(flags) => manual::pages(&flags, definition()),
         Command::Plan(flags) => lab::plan::run(agent, &flags),
         Command::Advise(flags) => lab::advise::run(&flags),
         Command::Sim(command) => lab::sim::run(command),

@@ -1,6 +1,7 @@
 //! `tidings monitor`: prints the events of the cluster.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -14,6 +15,10 @@ use super::output::{plain, print_json, print_line, shown, timestamp};
 use super::running::follow;
 
 #[derive(clap::Args, Debug)]
+#[command(after_help = "\
+    It shows gossip keys, but no strong keys. If it loses its agent, it reconnects, and prints \
+    the present state and the events that it has missed. It fails after a minute without an \
+    agent.")]
 pub(crate) struct Flags {
     #[arg(long, value_name = "KINDS", help = kinds(), value_parser = super::flags::word)]
     types: Option<String>,
@@ -28,21 +33,55 @@ fn kinds() -> String {
 
 pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
     let types = flags.types.as_deref().unwrap_or("");
-    let path = format!("/v1/tidings/watch?types={}", segment(types));
     follow(async {
-        let mut events = agent.events(&path).await?;
+        let mut lines = agent.watch(&format!("types={}", segment(types))).await?;
+        let mut seen = Seen::default();
         loop {
-            let line = events.next().await?;
+            let text = lines.next().await?;
+            let line: Line = read_json(&text)?;
+            if !seen.is_new(&line) {
+                continue;
+            }
             if flags.json {
-                print_json(&line)?;
+                print_json(&text)?;
             } else {
-                let Line { record, at_ms, .. } = read_json(&line)?;
                 let what =
-                    describe(record).unwrap_or_else(|| String::from_utf8_lossy(&line).into());
-                print_line(&format!("{:.3} {}", timestamp(at_ms), plain(&what)))?;
+                    describe(line.record).unwrap_or_else(|| String::from_utf8_lossy(&text).into());
+                print_line(&format!("{:.3} {}", timestamp(line.at_ms), plain(&what)))?;
             }
         }
     })
+}
+
+/// Leaves out what happened before the command began, and the events that a resumption repeats.
+#[derive(Default)]
+struct Seen {
+    /// The `seq` of the first snapshot until the next one, and when it came.
+    first: Option<(Option<u64>, Instant)>,
+    /// The last `event_seq` of each origin.
+    events: BTreeMap<String, u64>,
+}
+
+impl Seen {
+    fn is_new(&mut self, line: &Line) -> bool {
+        let Some((first_seq, began)) = &mut self.first else {
+            self.first = Some((Some(line.seq), Instant::now()));
+            return true;
+        };
+        match &line.record {
+            Record::Lagged { .. } | Record::Snapshot { .. } => {
+                *first_seq = None;
+                true
+            }
+            Record::Event { origin, event_seq, age_ms, .. } => {
+                let last = self.events.entry(origin.clone()).or_default();
+                let is_next = *event_seq > *last;
+                *last = (*last).max(*event_seq);
+                is_next && age_ms.is_none_or(|age| Duration::from_millis(age) < began.elapsed())
+            }
+            _ => *first_seq != Some(line.seq),
+        }
+    }
 }
 
 /// Returns `None` for a type that this release does not know.
@@ -78,8 +117,9 @@ fn describe(record: Record) -> Option<String> {
             let (space, key) = (lost.keyspace, shown(&lost.key.into_bytes()));
             format!("conflict {space}/{key}: a concurrent write lost (`tidings kv conflicts`)")
         }
+        Record::Lagged { missed: 0 } => "lagged   the present state follows".to_owned(),
         Record::Lagged { missed } => format!("lagged   {missed} events were lost"),
-        Record::Unknown => return None,
+        Record::Synced | Record::Unknown => return None,
     })
 }
 

@@ -24,6 +24,9 @@ use super::running::block_on;
 const FOLDERS_MAX: usize = 100_000;
 
 #[derive(clap::Args, Debug)]
+#[command(after_help = "\
+    A key that occurs twice, has flags, has a TTL or is a CRDT is an error. So is a link that \
+    leads out of the folder.")]
 pub(crate) struct Flags {
     /// A keyspace that the agent protects.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
-use tidings_server::failure::Failure;
+use tidings_server::failure::{ErrorCode, Failure};
 
 use super::args::Command;
 use super::client::{Client, IfHidden};
@@ -64,8 +64,7 @@ pub(crate) fn if_hidden(command: &Command) -> IfHidden {
 
 /// An agent that is still joining lacks the tokens, so it refuses even `status`.
 fn explain_unknown_token(agent: &Client, failure: Failure) -> Failure {
-    if let Failure::Failed(text) = &failure
-        && text.contains("ACL not found")
+    if let Failure::Refused(ErrorCode::UnknownToken, text) = &failure
         && let Some(why) = why_not_ready(agent)
     {
         let note = "this agent is not ready, so it may not know the token";

@@ -11,7 +11,7 @@ use tidings_server::api::kv::Written;
 use tidings_server::api::receipt::{self as api, Holder, Waited};
 use tidings_server::failure::Failure;
 
-use super::client::{Client, refused, segment, segment_of_bytes};
+use super::client::{Client, segment, segment_of_bytes};
 use super::flags::timeout;
 use super::input::read_json;
 use super::output::{counted, plain, print_json, print_line, table, timestamp};
@@ -165,7 +165,7 @@ fn wait_for<T: DeserializeOwned>(
     let answer = block_on(agent.with_extra_timeout(timeout).answer(method, url, body))?;
     let timed_out = answer.status == StatusCode::GATEWAY_TIMEOUT;
     if !answer.status.is_success() && !timed_out {
-        return Err(refused(answer.status, String::from_utf8_lossy(&answer.body).into_owned()));
+        return Err(answer.refusal());
     }
     if json {
         print_json(&answer.body)?;

@@ -18,6 +18,14 @@ const SERF_ADVICE: &str = "event_handlers is a setting of Serf, whose files an a
     write a [[handlers]] table for each in the settings file (docs/guides/events.md#coming-from-serf)";
 
 #[derive(clap::Args, Debug)]
+#[command(after_help = "\
+    Exits with 1 after any error or warning, except warnings about a tag's name or an \
+    unexpanded path. Only errors keep an agent from starting.\n\n\
+    For a settings file, it also checks the TIDINGS_* variables and the files that the settings \
+    name. It does not check whether addresses are free, the data directory opens, or the tags \
+    fit their limit.\n\n\
+    For a configuration of Consul, it prints a settings file, whose comments say what became of \
+    each of Consul's settings. Keys, tokens and cloud credentials are never printed.")]
 pub(crate) struct Flags {
     /// A settings file, a service file, a configuration file of Consul, or a directory of them.
     #[arg(required = true, value_name = "PATH")]

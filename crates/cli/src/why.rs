@@ -2,20 +2,20 @@
 
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
-use tidings_server::api::members::{Details, Offer, PastSuspicion, Why};
+use tidings_server::api::members::{Details, ExternalNode, Hosted, Offer, PastSuspicion, Why};
 use tidings_server::api::services::{
     Check, CheckResult, Checker, Departure, Instance, ServiceSummary,
 };
 use tidings_server::failure::Failure;
 
-use super::client::{Client, refused, segment};
+use super::client::{Client, segment};
 use super::input::read_json;
 use super::output::{counted, plain, print_json, print_line, timestamp};
 use super::running::block_on;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Flags {
-    /// Name or id of a member, or name of a service.
+    /// Name or id of a member, or name of a service or of an external node.
     #[arg(value_name = "MEMBER|SERVICE")]
     node: String,
     /// Explain the service, also if a member has the same name.
@@ -52,7 +52,20 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         false => member(agent, flags)? || service(agent, flags)?,
     };
     let unknown = || Failure::Failed(format!("no member and no service is named {:?}", flags.node));
-    found.then_some(()).ok_or_else(unknown)
+    (found || external_node(agent, flags)?).then_some(()).ok_or_else(unknown)
+}
+
+/// Returns false if there is no such node.
+fn external_node(agent: &Client, flags: &Flags) -> Result<bool, Failure> {
+    let path = format!("/v1/tidings/why/{}?external", segment(&flags.node));
+    let Some(json) = find(agent, &path)? else { return Ok(false) };
+    if flags.json {
+        return print_json(&json).map(|()| true);
+    }
+    let ExternalNode { name, addr, hosted, .. } = read_json(&json)?;
+    let mut lines = vec![format!("{name} is an external node at {addr}, without an agent")];
+    lines.extend(hosted.iter().flat_map(describe_hosted));
+    print_line(&Vec::from_iter(lines.iter().map(|line| plain(line))).join("\n")).map(|()| true)
 }
 
 /// Returns false if there is no such member.
@@ -115,7 +128,7 @@ fn find(agent: &Client, path: &str) -> Result<Option<Bytes>, Failure> {
     match answer.status {
         StatusCode::NOT_FOUND => Ok(None),
         status if status.is_success() => Ok(Some(answer.body)),
-        status => Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
+        _ => Err(answer.refusal()),
     }
 }
 
@@ -167,7 +180,7 @@ fn describe_service(instances: &[Instance], history: bool) -> String {
     }
 }
 
-/// Round trips, services, and a time line of suspicions and changes.
+/// Round trips, checks, services, and a time line of suspicions and changes.
 fn describe_details(details: &Details) -> Vec<String> {
     let mut lines = Vec::from_iter(details.uncertified.clone());
     lines.extend(details.avoided.then(|| AVOIDED.to_owned()));
@@ -179,18 +192,33 @@ fn describe_details(details: &Details) -> Vec<String> {
         lines.push(format!("last round trips: {each} ms"));
     }
     lines.extend(details.estimate_ms.map(|ms| format!("estimated from coordinates: {ms:.2} ms")));
-    for Offer { name, id, status } in &details.services {
-        let id = if id == name { String::new() } else { format!(" ({id})") };
-        lines.push(format!("service {name}{id} is {status}"));
-    }
-    let more = details.services_total.saturating_sub(details.services.len());
-    lines.extend((more > 0).then(|| format!("and {}", counted(more, "more service"))));
+    lines.extend(describe_hosted(&details.hosted));
     let changes = details.changes.iter().map(|it| (it.at_ms, it.change.clone()));
     let suspicions = details.suspicions.iter().map(|it| (it.at_ms, describe_suspicion(it)));
     let mut past: Vec<_> = suspicions.chain(changes).collect();
     past.sort_by_key(|(at_ms, _)| *at_ms);
     lines.extend(past.iter().map(|(at_ms, text)| format!("{:.3}  {text}", timestamp(*at_ms))));
     lines.iter().map(|line| plain(line)).collect()
+}
+
+fn describe_hosted(hosted: &Hosted) -> Vec<String> {
+    let mut lines = Vec::new();
+    for Check { name, status, output, .. } in &hosted.checks {
+        lines.push(match output.trim() {
+            output if output.is_empty() || status == "passing" => {
+                format!("check {name} is {status}")
+            }
+            output => format!("check {name} is {status}: {output}"),
+        });
+    }
+    lines.extend(hosted.checks_error.iter().map(|error| format!("the output is missing: {error}")));
+    for Offer { name, id, status } in &hosted.services {
+        let id = if id == name { String::new() } else { format!(" ({id})") };
+        lines.push(format!("service {name}{id} is {status}"));
+    }
+    let more = hosted.services_total.saturating_sub(hosted.services.len());
+    lines.extend((more > 0).then(|| format!("and {}", counted(more, "more service"))));
+    lines
 }
 
 fn describe_suspicion(past: &PastSuspicion) -> String {

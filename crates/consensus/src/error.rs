@@ -1,6 +1,7 @@
 //! Why a request to the log has failed.
 
 use crate::model::SessionId;
+use tidings_proto::base::searched::{INVALID_SESSION, NO_QUORUM, OUTCOME_UNKNOWN};
 use tidings_proto::wire::record::variants;
 
 /// Only after [`Error::OutcomeUnknown`] or [`Error::Stopped`] may a write have taken effect.
@@ -10,9 +11,9 @@ pub enum Error {
         "the cluster has no Raft log: start voters with --voter, then run `tidings consensus init`"
     )]
     NoLog,
-    #[error("no quorum, nothing happened: {}", silence(.silent))]
+    #[error("{NO_QUORUM}, nothing happened: {}", silence(.silent))]
     NoQuorum { silent: Vec<String> },
-    #[error("outcome unknown, the write may still take effect: {}", silence(.silent))]
+    #[error("{OUTCOME_UNKNOWN}, the write may still take effect: {}", silence(.silent))]
     OutcomeUnknown { silent: Vec<String> },
     #[error(
         "the key {key:?} is under no strong prefix: add one with `tidings consensus prefix add`"
@@ -23,7 +24,7 @@ pub enum Error {
          or correct the setting `strong`"
     )]
     NotOpen { prefix: String },
-    #[error("invalid session \"{id}\"")]
+    #[error("{INVALID_SESSION} \"{id}\"")]
     UnknownSession { id: SessionId },
     /// The request is wrong in itself, or beyond a limit for one request.
     #[error("{reason}")]

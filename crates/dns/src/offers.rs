@@ -2,10 +2,11 @@
 //! are the same, so no answer lags behind the catalog.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use hickory_proto::rr::{Name, RecordType};
+use parking_lot::{Mutex, MutexGuard};
 use tidings::NodeId;
 use tidings::services::{PackedInstance, PackedListing};
 use tidings_server::acl::{Resource, Rights};
@@ -67,7 +68,7 @@ impl Offers {
     }
 
     fn recent(&self) -> MutexGuard<'_, Recent> {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.0.lock();
         if recent.since.elapsed() > LIFETIME {
             *recent = Recent::new();
         }

@@ -670,6 +670,11 @@ pub enum Status {
 }
 
 impl Status {
+    /// Whether the member is alive or suspect. A suspect counts until it is declared failed.
+    pub fn is_live(self) -> bool {
+        matches!(self, Status::Alive | Status::Suspect)
+    }
+
     /// The name in lower case, as the agent shows it.
     pub fn as_str(self) -> &'static str {
         match self {

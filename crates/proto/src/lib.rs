@@ -6,11 +6,24 @@
 //! [`Outbox`](io::Outbox), and calls again at [`Node::next_deadline`]. Time and randomness are
 //! arguments, so equal inputs give equal outputs, byte for byte.
 //!
-//! Modules are layers, and a lower layer never names a higher one:
-//! `base -> wire -> trust -> membership -> peers -> detection -> dissemination -> state -> signed ->
-//! anti_entropy -> aggregation, convergence -> node -> lookup, tuner`.
-//! `config`, `limits`, `flow` and the plain types of `io` stand beside `base`; every layer may use
-//! them.
+//! Modules are layers. Each names only those in the rows above it.
+//!
+//! | module | contains |
+//! |---|---|
+//! | `base`, `limits` | time, random numbers, ids, hashes, version vectors; fixed limits |
+//! | `config`, `flow`, `io` | settings; limits of traffic; inputs, outputs, commands and events |
+//! | `wire` | packets, frames, batches and compression |
+//! | `trust` | certificates, delegations, revocations and the proofs in member records |
+//! | `membership` | member records, the member table, former seeds and the roll |
+//! | `peers` | the choice of peers |
+//! | `detection` | probes, suspicions, bad links, coordinates, and whether the node is isolated |
+//! | `dissemination` | the broadcast tree, the queue of gossip, and events |
+//! | `state` | entries, values that merge, and their format on disk |
+//! | `signed` | documents under signed Merkle roots |
+//! | `anti_entropy` | when and how two nodes sync |
+//! | `aggregation`, `convergence` | sums and quantiles; receipts |
+//! | `node` | the router and its components |
+//! | `lookup`, `tuner` | which instances a lookup returns; the pace of gossip |
 
 pub mod aggregation;
 pub mod anti_entropy;

@@ -5,9 +5,10 @@
 //! So a closed connection is *abandoned* only if it has waited half a second for the store, if the
 //! agent has just been paused, or if it refuses replies after half a second in all.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 
 use super::errors::{ABANDONED, Outcome};
@@ -86,6 +87,6 @@ impl Abandonment {
     }
 
     fn lock(&self) -> MutexGuard<'_, ClientWait> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

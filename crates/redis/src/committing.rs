@@ -12,13 +12,14 @@ use std::time::{Duration, Instant};
 
 use tidings_store::Wire;
 use tidings_store::access::Login;
+use tidings_store::io::UNCHANGED;
 use tidings_store::io::{Command, Entry, Level, Reply};
 use tidings_store::key::Key;
 use tidings_store::transaction::{Action, Reservation, Revision, Transacted, Transaction, Verdict};
 
 use super::abandonment::Abandonment;
 use super::drafts::{Drafts, Name, Reach, Setting};
-use super::errors::{self, Cause, Code, Failure, Outcome, over_limit, plain};
+use super::errors::{self, Cause, Failure, KEYS_BUSY, Outcome, kept_busy, over_limit, plain};
 use super::excerpts::Want;
 use super::group::transacted;
 use super::jobs::{Job, Ran};
@@ -31,10 +32,6 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const RESERVED_FOR: Duration = Duration::from_secs(1);
 /// Jobs that need more runs than this go on one by one, so that one cannot use up the time of all.
 const SHARED_RUNS_MAX: usize = 6;
-const OUTRUN: Failure =
-    Code::TryAgain.says("other clients keep these keys busy, and nothing was changed");
-const NO_THREAD: Failure =
-    Code::TryAgain.says("other scripts keep all threads busy, and nothing was changed");
 
 pub(super) struct Queued {
     pub(super) job: Job,
@@ -293,9 +290,13 @@ impl Attempts<'_> {
     /// A client should repeat only what has lost its time to others.
     fn cause_of_delay(&self) -> Failure {
         if self.began.elapsed() > PATIENCE / 2 {
-            return over_limit("the commands exceed 10 s, and nothing was changed");
+            return over_limit(format!("the commands exceed 10 s{UNCHANGED}"));
         }
-        if self.wants.is_empty() { NO_THREAD } else { OUTRUN }
+        kept_busy(if self.wants.is_empty() {
+            "other scripts keep all threads busy"
+        } else {
+            KEYS_BUSY
+        })
     }
 }
 

@@ -1,6 +1,5 @@
 //! Reads and writes one connection, within limits: one read and one write for each batch.
 
-use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::io;
 use std::pin::pin;
@@ -57,6 +56,7 @@ struct Connection {
     stream: ReadHalf<Stream>,
     requests: Requests,
     pipeline: Pipeline,
+    /// That of the requests.
     share: Share,
     activity: Arc<Activity>,
     /// The session has these too, but is borrowed while a command runs.
@@ -80,7 +80,7 @@ impl Connection {
             self.take_messages()?;
             poll_fn(|cx| Poll::Ready(self.write(cx))).await?;
             let (has_ended, unread) = (self.pipeline.session.has_ended, self.unread_bytes());
-            self.share.hold(self.requests.held_bytes() + unread);
+            self.share.hold(self.requests.held_bytes());
             if has_ended && unread == 0 {
                 return self.close().await;
             }
@@ -190,7 +190,7 @@ impl Connection {
 
     /// Waits until the client has sent or read something, or has a message.
     async fn wait(&mut self, needs_input: bool) -> io::Result<()> {
-        let is_counted = self.share.is_counted();
+        let is_counted = self.share.is_counted() || self.pipeline.replies.is_counted();
         let stall =
             if self.pipeline.session.server.budget.is_spent() { TIGHT_STALL } else { STALL };
         let has_room = self.unread_bytes() < FREE_BYTES;
@@ -254,7 +254,7 @@ impl Lookout<'_> {
         }
     }
 
-    async fn watch(mut self) -> Infallible {
+    async fn watch(mut self) -> ! {
         self.abandonment.note_progress();
         self.abandonment.stalled().await;
         let _share = self.look_for_end().await;

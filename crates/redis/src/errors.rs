@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::{self, Display};
 
+use tidings_store::io::UNCHANGED;
 use tidings_store::io::{Error, Refusal};
 use tidings_store::record::EditError;
 
@@ -58,6 +59,7 @@ enum Effect {
     Possible,
 }
 
+pub(super) const KEYS_BUSY: &str = "other clients keep these keys busy";
 pub(super) const SYNTAX: Failure = plain("syntax error");
 pub(super) const NOT_INTEGER: Failure = plain("value is not an integer or out of range");
 pub(super) const NOT_FLOAT: Failure = plain("value is not a valid float");
@@ -131,7 +133,7 @@ impl Failure {
     /// left out, because some libraries search the whole text for a reason to repeat the command.
     /// So is any promise that held only for the part that has failed.
     pub(super) fn after_part(self, what: &str) -> Failure {
-        let text = self.text.replace(", and nothing was changed", "").into();
+        let text = self.text.replace(UNCHANGED, "").into();
         Failure { text, ..self }.within(Code::Uncertain, what).after_writes()
     }
 
@@ -209,6 +211,10 @@ impl From<EditError> for Failure {
         };
         failure.caused_by(Cause::Value(error))
     }
+}
+
+pub(super) fn kept_busy(why: &str) -> Failure {
+    Code::TryAgain.because(format!("{why}{UNCHANGED}"))
 }
 
 /// Whether a request was refused without effect, for want of room on the disks.

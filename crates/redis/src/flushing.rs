@@ -6,9 +6,10 @@
 //! 3. Any other command, such as a script or `SCAN`, waits for the end of the flush.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use tidings::store::Store;
 use tidings_store::Bytes;
 use tidings_store::access::Login;
@@ -132,5 +133,5 @@ fn place(key: &Key) -> (Database, Bytes) {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -5,7 +5,7 @@ use tidings_server::key_locks::KeyLock;
 use tidings_store::Bytes;
 use tidings_store::slot::slot_of;
 
-use super::errors::{Code, Outcome};
+use super::errors::{Code, KEYS_BUSY, Outcome, kept_busy};
 use super::session::Session;
 
 /// It is empty if the command needs no lock.
@@ -33,9 +33,7 @@ impl WriteTurn {
     /// The connection must have no other turn, or two could wait for each other.
     pub(super) async fn begin(&mut self) -> Outcome {
         let Some(lock) = &mut self.0 else { return Ok(()) };
-        let busy =
-            Code::TryAgain.says("other clients keep these keys busy, and nothing was changed");
-        Box::pin(lock.take()).await.then_some(()).ok_or(busy)
+        Box::pin(lock.take()).await.then_some(()).ok_or_else(|| kept_busy(KEYS_BUSY))
     }
 
     /// For a command that has succeeded. After a failure it is enough to drop the turn.

@@ -2,9 +2,9 @@
 //!
 //! Requests wait in their sockets meanwhile, so their connections cannot see how old they are.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::abandonment::PATIENCE;
@@ -34,7 +34,7 @@ impl Pauses {
 
     /// Whether a request that is read now may have waited through a pause.
     pub(super) fn has_just_ended(&self, now: Instant) -> bool {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if now >= state.seen + TICK + PATIENCE {
             state.resumed = Some(now);
         }

@@ -99,10 +99,19 @@ pub(super) async fn publish(
     channel: &Bytes,
     payload: &Bytes,
 ) -> Outcome<i64> {
+    let request = message(session, kind, channel, payload)?;
+    Ok(sum(&session.server.hub.ask(request, session.login.as_ref()).await?, 0))
+}
+
+pub(super) fn message(
+    session: &Session,
+    kind: Kind,
+    channel: &Bytes,
+    payload: &Bytes,
+) -> Outcome<Request> {
     check_publish(session, channel)?;
     check_payload(payload)?;
-    let request = Request::Publish { kind, channel: channel.clone(), payload: payload.clone() };
-    Ok(sum(&session.server.hub.ask(request, session.login.as_ref()).await?, 0))
+    Ok(Request::Publish { kind, channel: channel.clone(), payload: payload.clone() })
 }
 
 fn ping(session: &mut Session, arguments: &[Bytes], replies: &mut Replies) -> Outcome {
@@ -172,7 +181,7 @@ async fn list(session: &Session, kind: Kind, pattern: Option<&Bytes>) -> Outcome
     Ok(all)
 }
 
-fn sum(answers: &[Answer], place: usize) -> i64 {
+pub(super) fn sum(answers: &[Answer], place: usize) -> i64 {
     let counts = answers.iter().filter_map(|answer| match answer {
         Answer::Counts(counts) => counts.get(place).copied(),
         _ => None,

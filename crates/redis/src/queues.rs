@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tidings_store::transaction::{Transacted, Verdict};
 use tokio::sync::oneshot;
 
@@ -84,7 +85,7 @@ impl Queues {
     /// Returns the queue if it is new.
     fn push(&self, slot: u16, job: Waiting) -> Option<QueueId> {
         let names = job.queued.job.names();
-        let mut all = self.locked();
+        let mut all = self.0.lock();
         let of_slot = || all.range((slot, 0)..(slot + 1, 0));
 
         // The jobs of a connection keep their order within a slot, so they need the same queue.
@@ -104,7 +105,7 @@ impl Queues {
 
     /// Guards are compared with what was read, so only the first job of a batch may have any.
     fn next_batch(&self, id: QueueId) -> Option<Vec<Waiting>> {
-        let mut all = self.locked();
+        let mut all = self.0.lock();
         let mut waiting = all.remove(&id)?.waiting;
         let first = &waiting.front()?.queued;
 
@@ -118,10 +119,6 @@ impl Queues {
         let batch = waiting.drain(..=others).collect();
         all.insert(id, Queue { waiting, names, connections });
         Some(batch)
-    }
-
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<QueueId, Queue>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

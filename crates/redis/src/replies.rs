@@ -5,6 +5,8 @@ use redis_protocol::resp3::types::{BorrowedFrame as Frame3, VerbatimStringFormat
 use redis_protocol::{resp2, resp3};
 use tidings_store::Bytes;
 
+use super::budget::{FREE_BYTES, Share};
+
 /// A larger buffer is given back once it is sent.
 const KEPT_BYTES_MAX: usize = 32 * 1024;
 
@@ -13,9 +15,20 @@ pub(super) struct Replies {
     pub(super) is_resp3: bool,
     buffer: Vec<u8>,
     sent: usize,
+    share: Option<Share>,
 }
 
 impl Replies {
+    /// Each reply counts as soon as it is written. Otherwise all connections could add a large one
+    /// before the budget shows the first.
+    pub(super) fn counted(share: Share) -> Replies {
+        Replies { share: Some(share), ..Replies::default() }
+    }
+
+    pub(super) fn is_counted(&self) -> bool {
+        self.unsent().len() > FREE_BYTES
+    }
+
     pub(super) fn unsent(&self) -> &[u8] {
         &self.buffer[self.sent..]
     }
@@ -26,6 +39,7 @@ impl Replies {
             self.buffer.drain(..std::mem::take(&mut self.sent));
             self.buffer.shrink_to(KEPT_BYTES_MAX);
         }
+        self.count();
     }
 
     pub(super) fn ok(&mut self) {
@@ -50,6 +64,7 @@ impl Replies {
         self.buffer.reserve(bytes.as_ref().len() + 2);
         self.buffer.extend_from_slice(bytes.as_ref());
         self.buffer.extend_from_slice(b"\r\n");
+        self.count();
     }
 
     pub(super) fn optional(&mut self, bytes: Option<impl AsRef<[u8]>>) {
@@ -107,6 +122,7 @@ impl Replies {
 
     pub(super) fn extend(&mut self, other: &Replies) {
         self.buffer.extend_from_slice(other.unsent());
+        self.count();
     }
 
     pub(super) fn set(&mut self, elements: usize) {
@@ -159,6 +175,13 @@ impl Replies {
         self.buffer.resize(start + estimate + 1, 0);
         let bytes = encode(&mut self.buffer[start..]).expect("the frame has room");
         self.buffer.truncate(start + bytes);
+        self.count();
+    }
+
+    /// The buffer can be four times as large as what is unsent.
+    fn count(&mut self) {
+        let bytes = if self.is_counted() { self.buffer.capacity() } else { 0 };
+        self.share.iter_mut().for_each(|share| share.hold(bytes));
     }
 }
 

@@ -1,9 +1,10 @@
 //! What a connection has chosen, and the commands that concern only that.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tidings::Node;
 use tidings::store::{Pending, Ring, Store};
 use tidings::watch::Alarm;
@@ -74,7 +75,7 @@ pub(super) struct Server {
 impl Server {
     pub(super) async fn report_full_sorted_set(&self, key: &Key) {
         let is_new = {
-            let mut reported = self.full_sorted_sets.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut reported = self.full_sorted_sets.lock();
             reported.admit(key, self.started.elapsed())
         };
         if is_new {

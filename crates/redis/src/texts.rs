@@ -1,9 +1,9 @@
 //! The texts of scripts by their SHA-1, for this agent and for others that ask.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use parking_lot::{Mutex, MutexGuard};
 use tidings::relay::{Answer, Request};
 use tidings_server::memory;
 use tidings_store::Bytes;
@@ -62,6 +62,6 @@ impl Texts {
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -8,6 +8,7 @@ use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
+use tidings::relay::Request;
 use tidings::store::Pending;
 use tidings_store::Bytes;
 use tidings_store::io::{Copies, Entry, Lifetime};
@@ -21,6 +22,7 @@ use super::errors::{self, Outcome};
 use super::group::{Group, StepResult, command, yielded};
 use super::identity::AuditedWrite;
 use super::jobs::{Ended, Job};
+use super::pubsub;
 use super::queues::{Queues, RunningJob};
 use super::session::Session;
 
@@ -35,7 +37,7 @@ pub(super) type WaitingJob = Box<(Job, oneshot::Sender<Ended>, Queues)>;
 /// `T` is what the caller needs to know when an operation has ended.
 pub(super) struct Window<T> {
     started: VecDeque<Started<T>>,
-    /// How many of them are [`State::Unsent`] or [`State::Unstarted`].
+    /// How many of them are [`State::Unsent`], [`State::Unstarted`] or [`State::Unpublished`].
     unsent: usize,
     /// By slot.
     groups: BTreeMap<u16, Group>,
@@ -63,6 +65,7 @@ enum Kind {
     /// It may yield only the first page of a large value.
     WholeRead,
     Write,
+    Message,
     /// It counts as neither a hit, a miss nor a write.
     Other,
 }
@@ -73,6 +76,7 @@ enum State {
     /// The group of its slot has the result.
     Grouped,
     Unstarted(WaitingJob),
+    Unpublished(Box<Request>),
     Running(Pin<Box<dyn Future<Output = StepResult> + Send>>),
     Ended(StepResult),
 }
@@ -169,6 +173,20 @@ impl<T> Window<T> {
         self.started.push_back(Started::other(u16::MAX, ended, note, None));
     }
 
+    /// Its result is the number of receivers. The window has to have room.
+    pub(super) fn start_message(&mut self, session: &Session, message: Request, note: T) {
+        let started = Started::other(u16::MAX, State::Unpublished(Box::new(message)), note, None);
+        self.started.push_back(Started { kind: Kind::Message, ..started });
+        self.unsent += 1;
+        self.publish(session);
+    }
+
+    /// Whether a message is on its way to other agents.
+    pub(super) fn is_publishing(&self) -> bool {
+        (self.started.iter())
+            .any(|it| it.kind == Kind::Message && matches!(it.state, State::Running(_)))
+    }
+
     /// Waits for the oldest operation, if there is one.
     pub(super) async fn next(&mut self, session: &mut Session) -> Option<(T, Outcome<Yield>)> {
         self.started.front()?;
@@ -191,7 +209,7 @@ impl<T> Window<T> {
         let counts = &session.server.counts;
         match (kind, &result) {
             (Kind::Write, _) => session.note_write(result.as_ref().map(|(_, copies)| *copies)),
-            (Kind::Other, _) | (_, Err(_)) => {}
+            (Kind::Message | Kind::Other, _) | (_, Err(_)) => {}
             (_, Ok((done, _))) if done.entry.is_some() => counts.hits.add(1),
             (_, Ok(_)) => counts.misses.add(1),
         }
@@ -254,7 +272,9 @@ impl<T> Window<T> {
     /// Lets each slot go on whose earlier operations have ended, so that a busy key stops only its own.
     fn advance(&mut self, cx: &mut Context<'_>, session: &Session) {
         if let Err(why) = session.abandonment.check() {
-            for started in self.started.iter_mut().filter(|started| started.waits()) {
+            let waits =
+                |it: &&mut Started<T>| it.waits() || matches!(it.state, State::Unpublished(_));
+            for started in self.started.iter_mut().filter(waits) {
                 started.state = State::Ended(Err(why.clone()));
             }
             self.unsent = 0;
@@ -286,13 +306,39 @@ impl<T> Window<T> {
                 busy.push(slot);
             }
         }
+        if self.publish(session) {
+            cx.waker().wake_by_ref(); // nothing waits for their answers yet
+        }
+    }
+
+    /// Sends the messages that follow no open operation, because one may announce an earlier write.
+    /// Returns whether there were any.
+    fn publish(&mut self, session: &Session) -> bool {
+        let before = self.unsent;
+        for Started { kind, command, state, .. } in &mut self.started {
+            match (*kind, &*state) {
+                (Kind::Message, State::Unpublished(message)) => {
+                    let answers = session.server.hub.publish((**message).clone());
+                    *state = State::Running(Box::pin(async move {
+                        let number = pubsub::sum(&answers.await, 0);
+                        Ok((Yield { number, ..Yield::default() }, Copies::default()))
+                    }));
+                    self.unsent -= 1;
+                }
+                (Kind::Message, _) => {}
+                // A job, and a command with several steps, end only when their reply is written.
+                (Kind::Read | Kind::Write, State::Ended(_)) if command.is_none() => {}
+                _ => break,
+            }
+        }
+        self.unsent < before
     }
 
     fn poll_at(&mut self, place: usize, cx: &mut Context<'_>, session: &Session) -> Poll<()> {
         let Started { state, slot, .. } = &mut self.started[place];
         let result = match state {
             State::Ended(_) => return Poll::Ready(()),
-            State::Unsent(_) | State::Unstarted(_) => Poll::Pending,
+            State::Unsent(_) | State::Unstarted(_) | State::Unpublished(_) => Poll::Pending,
             State::Alone(reply) => Pin::new(reply).poll(cx).map(|reply| yielded(reply?)),
             State::Running(job) => job.as_mut().poll(cx),
             State::Grouped => {

@@ -6,9 +6,9 @@ use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use rustix::process::{
     Pid, Signal, WaitOptions, kill_process_group, test_kill_process_group, wait,
 };
@@ -234,7 +234,7 @@ impl Program {
     async fn start(mut command: Command) -> io::Result<Program> {
         let (result, received) = oneshot::channel();
         tidings::threads::run(move || {
-            let _starting = STARTING.read().unwrap_or_else(PoisonError::into_inner);
+            let _starting = STARTING.read();
             if !result.is_closed() {
                 drop(result.send(Program::spawn(&mut command))); // killed if nobody waits any more
             }
@@ -265,7 +265,7 @@ impl Program {
 
 /// Returns false if a program is starting.
 fn reap() -> bool {
-    let Ok(_none_starts) = STARTING.try_write() else { return false };
+    let Some(_none_starts) = STARTING.try_write() else { return false };
     let mut started = started();
     // An error means that there are no children.
     while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
@@ -279,5 +279,5 @@ fn reap() -> bool {
 /// Where the status of each program goes, by process id.
 fn started() -> MutexGuard<'static, BTreeMap<i32, oneshot::Sender<ExitStatus>>> {
     static STARTED: Mutex<BTreeMap<i32, oneshot::Sender<ExitStatus>>> = Mutex::new(BTreeMap::new());
-    STARTED.lock().unwrap_or_else(PoisonError::into_inner)
+    STARTED.lock()
 }

@@ -9,8 +9,47 @@ pub enum Failure {
     Misuse(String),
     /// The operation failed: exit 1.
     Failed(String),
+    /// The same, for a cause that the agent has named.
+    Refused(ErrorCode, String),
     /// The reader of our output closed it: exit 0.
     PipeClosed,
+}
+
+/// The causes by which the commands and the dashboard act. The agent names one in a header.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorCode {
+    Denied,
+    NeedsToken,
+    UnknownToken,
+    NoQuorum,
+    OutcomeUnknown,
+    UnknownKey,
+    /// The key is not in the version that the write has expected.
+    Changed,
+}
+
+impl ErrorCode {
+    pub const HEADER: &str = "x-tidings-error";
+    /// In the order of the variants.
+    pub const NAMES: [(ErrorCode, &str); 7] = [
+        (ErrorCode::Denied, "denied"),
+        (ErrorCode::NeedsToken, "needs_token"),
+        (ErrorCode::UnknownToken, "unknown_token"),
+        (ErrorCode::NoQuorum, "no_quorum"),
+        (ErrorCode::OutcomeUnknown, "outcome_unknown"),
+        (ErrorCode::UnknownKey, "unknown_key"),
+        (ErrorCode::Changed, "changed"),
+    ];
+
+    pub fn as_str(self) -> &'static str {
+        ErrorCode::NAMES[self as usize].1
+    }
+
+    pub fn named(name: &[u8]) -> Option<ErrorCode> {
+        ErrorCode::NAMES
+            .into_iter()
+            .find_map(|(code, own)| (own.as_bytes() == name).then_some(code))
+    }
 }
 
 impl Failure {
@@ -19,6 +58,7 @@ impl Failure {
         match self {
             Failure::Misuse(text) => Failure::Misuse(format!("{came_to}: {text}")),
             Failure::Failed(text) => Failure::Failed(format!("{came_to}: {text}")),
+            Failure::Refused(code, text) => Failure::Refused(code, format!("{came_to}: {text}")),
             Failure::PipeClosed => Failure::PipeClosed,
         }
     }
@@ -27,7 +67,9 @@ impl Failure {
 impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Failure::Misuse(text) | Failure::Failed(text) => f.write_str(text),
+            Failure::Misuse(text) | Failure::Failed(text) | Failure::Refused(_, text) => {
+                f.write_str(text)
+            }
             Failure::PipeClosed => f.write_str("the reader of the output closed it"),
         }
     }

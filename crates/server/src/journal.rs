@@ -6,11 +6,13 @@ mod filter;
 mod members;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tidings::Event;
 use tidings::services::Subscriptions;
 use tidings::watch::{Alarm, Change, UserEvent, What};
+use tidings_proto::state::flag;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -33,24 +35,34 @@ pub struct Journal {
     /// For each kind of misbehaviour, the number of alarms, and the time and the source of the latest.
     latest: Mutex<BTreeMap<&'static str, (u64, (u64, String))>>,
     members: Mutex<MemberChanges>,
+    flags: watch::Sender<()>,
 }
 
 impl Journal {
     pub fn new(admits: impl Fn(&EventFilter) -> bool + Send + Sync + 'static) -> Journal {
-        let (events, arrivals, alarms, raised, latest, members) = Default::default();
-        Journal { admits: Box::new(admits), events, arrivals, alarms, raised, latest, members }
+        let (events, arrivals, alarms, raised, latest, members, flags) = Default::default();
+        let admits = Box::new(admits);
+        Journal { admits, events, arrivals, alarms, raised, latest, members, flags }
     }
 
-    pub fn note(&self, change: &Change) {
-        match &change.what {
+    /// Returns the change as watchers see it, or `None` for an event that is meant for other nodes.
+    pub fn note(&self, mut change: Change) -> Option<Change> {
+        match &mut change.what {
             What::Event(Event::Alarm(alarm)) => self.note_alarm(change.at_ms, alarm),
-            What::Event(Event::User(event)) => self.list(event),
+            What::Event(Event::User(event)) => *event = self.list(event)?,
             What::Event(Event::Member { change: kind, member }) => {
                 self.members().note(change.at_ms, member, *kind);
             }
-            What::Snapshot(members) => self.members().catch_up(change.at_ms, members),
+            What::Event(Event::Key { keyspace, .. }) if **keyspace == *flag::KEYSPACE => {
+                self.flags.send_replace(());
+            }
+            What::Snapshot(members) => {
+                self.members().catch_up(change.at_ms, members);
+                self.flags.send_replace(());
+            }
             _ => {}
         }
+        Some(change)
     }
 
     /// When the members with this name joined, failed, recovered and left, oldest first.
@@ -59,11 +71,11 @@ impl Journal {
     }
 
     pub fn alarms(&self) -> Vec<AlarmRecord> {
-        self.locked_alarms().0.clone()
+        self.alarms.lock().0.clone()
     }
 
     pub fn open_alarms(&self) -> Vec<AlarmRecord> {
-        self.locked_alarms().0.iter().filter(|it| it.is_open()).cloned().collect()
+        self.alarms.lock().0.iter().filter(|it| it.is_open()).cloned().collect()
     }
 
     /// Only one task may wait.
@@ -75,61 +87,66 @@ impl Journal {
 
     /// Returns whether this ends the alarm.
     pub fn review(&self, alarm: &AlarmRecord, cause: Cause, now_ms: u64) -> bool {
-        self.locked_alarms().review(alarm, cause, now_ms)
+        self.alarms.lock().review(alarm, cause, now_ms)
     }
 
     /// The time and the source of the latest alarm of this kind.
     pub fn latest(&self, alarm: &str) -> Option<(u64, String)> {
-        self.latest.lock().ok()?.get(alarm).map(|(_, latest)| latest.clone())
+        self.latest.lock().get(alarm).map(|(_, latest)| latest.clone())
     }
 
     /// How many alarms about this kind of misbehaviour there have been.
     pub fn count(&self, alarm: &str) -> u64 {
-        self.latest.lock().ok().and_then(|all| Some(all.get(alarm)?.0)).unwrap_or(0)
+        self.latest.lock().get(alarm).map_or(0, |(count, _)| *count)
     }
 
     /// The latest user events, the newest last.
     pub fn events(&self) -> Vec<Arc<Listed>> {
-        self.events.lock().map(|mut events| events.read()).unwrap_or_default()
+        self.events.lock().read()
     }
 
     /// Changes when a user event with this name arrives or, without a name, any.
     pub fn arrivals(&self, name: Option<String>) -> watch::Receiver<u64> {
-        self.arrivals.lock().unwrap_or_else(PoisonError::into_inner).follow(name)
+        self.arrivals.lock().follow(name)
     }
 
-    fn locked_alarms(&self) -> MutexGuard<'_, Alarms> {
-        self.alarms.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Changes with any part of any flag.
+    pub(crate) fn flag_changes(&self) -> watch::Receiver<()> {
+        self.flags.subscribe()
     }
 
     fn members(&self) -> MutexGuard<'_, MemberChanges> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.lock()
     }
 
-    fn list(&self, event: &UserEvent) {
-        let (filter, event) = match EventFilter::unwrap(event) {
-            Some((filter, _)) if !(self.admits)(&filter) => return,
-            Some(filtered) => filtered,
-            None => (EventFilter::default(), event.clone()),
-        };
-        let name = event.name.to_string();
-        if let Ok(mut events) = self.events.lock() {
-            events.add(Listed { event, filter, arrived: Instant::now() });
+    /// The filter of an event and the event as it was fired, unless it is meant for other nodes.
+    /// Its patterns are tried on all services of this agent, which can take seconds.
+    pub fn admit(&self, event: &Arc<UserEvent>) -> Option<(EventFilter, Arc<UserEvent>)> {
+        match EventFilter::unwrap(event) {
+            Some((filter, event)) => (self.admits)(&filter).then(|| (filter, Arc::new(event))),
+            None => Some((EventFilter::default(), Arc::clone(event))),
         }
+    }
 
-        let mut arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+    fn list(&self, event: &Arc<UserEvent>) -> Option<Arc<UserEvent>> {
+        let (filter, fired) = self.admit(event)?;
+        let (name, event) = (fired.name.clone(), UserEvent::clone(&fired));
+        self.events.lock().add(Listed { event, filter, arrived: Instant::now() });
+
+        let mut arrivals = self.arrivals.lock();
         let count = arrivals.index(&None) + 1;
         arrivals.keep(None, count);
         arrivals.wake(&Some(name), count);
+        Some(fired)
     }
 
     fn note_alarm(&self, at_ms: u64, alarm: &Alarm) {
-        let source = alarm.source();
-        if let (Some(source), Ok(mut latest)) = (&source, self.latest.lock()) {
+        if let Some(source) = alarm.source() {
+            let mut latest = self.latest.lock();
             let (count, last) = latest.entry(alarm.name()).or_default();
-            (*count, *last) = (*count + 1, (at_ms, source.clone()));
+            (*count, *last) = (*count + 1, (at_ms, source));
         }
-        self.locked_alarms().raise(at_ms, alarm);
+        self.alarms.lock().raise(at_ms, alarm);
         self.raised.notify_one();
     }
 }

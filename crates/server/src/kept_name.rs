@@ -31,16 +31,9 @@ pub fn write(data_dir: &Path, name: &str) -> io::Result<()> {
 }
 
 pub(crate) fn read(data_dir: &Path) -> io::Result<Option<String>> {
-    // Other users only look at the settings, and a start reports a directory that it cannot use.
-    let absences = [ErrorKind::NotFound, ErrorKind::NotADirectory, ErrorKind::PermissionDenied];
-    let bytes = match std::fs::read(path(data_dir)) {
-        Err(error) if absences.contains(&error.kind()) => return Ok(None),
-        other => other?,
-    };
-
-    let NameFile { version, name } = serde_json::from_slice(&bytes)?;
-    if version != VERSION {
-        return Err(io::Error::other(format!("version {version} is of a later release")));
+    match crate::versioned::read::<NameFile>(&path(data_dir), VERSION) {
+        // Other users only look at the settings.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(None),
+        read => Ok(read?.map(|file| file.name)),
     }
-    Ok(Some(name))
 }

@@ -4,7 +4,7 @@
 //! until the host reboots.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -56,18 +56,10 @@ impl LastRun {
     /// must not stop a start.
     pub fn read(data_dir: Option<&Path>) -> Option<LastRun> {
         let path = data_dir?.join(FILE);
-        match LastRun::read_file(&path) {
-            Ok(last_run) => Some(last_run),
-            Err(error)
-                if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) =>
-            {
-                None
-            }
-            Err(error) => {
-                tracing::warn!("{}: {error}: the checks keep their last health", path.display());
-                None
-            }
-        }
+        LastRun::read_file(&path).unwrap_or_else(|error| {
+            tracing::warn!("{}: {error}: the checks keep their last health", path.display());
+            None
+        })
     }
 
     /// Whether it was stopped on purpose.
@@ -75,11 +67,10 @@ impl LastRun {
         self.state == RunState::Stopped
     }
 
-    fn read_file(path: &Path) -> io::Result<LastRun> {
-        let Content { version, boot_id, state } = serde_json::from_slice(&fs::read(path)?)?;
-        if version != VERSION {
-            return Err(io::Error::other(format!("version {version} is of a later release")));
-        }
+    fn read_file(path: &Path) -> io::Result<Option<LastRun>> {
+        let Some(Content { boot_id, state, .. }) = crate::versioned::read(path, VERSION)? else {
+            return Ok(None);
+        };
 
         // If the clock was set back, the age is unknown.
         let age = fs::metadata(path)?.modified()?.elapsed().unwrap_or_default();
@@ -89,7 +80,7 @@ impl LastRun {
             RunState::Stopped => Absence::AtLeast(age),
             RunState::Running => Absence::AtLeast(age.saturating_sub(NOTED_EVERY)),
         };
-        Ok(LastRun { absence, state })
+        Ok(Some(LastRun { absence, state }))
     }
 }
 

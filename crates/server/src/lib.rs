@@ -4,6 +4,9 @@
 //!
 //! | Part | Job |
 //! |---|---|
+//! | `health` | Gathers the facts for the verdict, ends alarms, and announces problems. |
+//! | `rollouts` | Stops the stage of a flag when its service fails. |
+//! | `agent` | The state of a running agent, which the ports share. |
 //! | `handlers` | Runs programs for queries, events and member changes. |
 //! | `prepared` | Stores and runs prepared queries. |
 //! | `enrolment` | Gets and renews the certificate of the node from issuers. |
@@ -27,10 +30,11 @@
 //! | `connections` | Limits the connections of clients. |
 //! | `memory` | Tells the node how much memory the process may use. |
 //! | `log` | Writes the log, as text or as JSON. |
-//! | `kept_name`, `last_run` | What the data directory knows of the earlier runs. |
+//! | `kept_name`, `last_run`, `versioned` | What the data directory knows of the earlier runs. |
 //! | `failure`, `journal`, `os`, `text` | Errors, events, the system, and text. |
 
 pub mod acl;
+pub mod agent;
 pub mod api;
 pub mod audit;
 pub mod backup;
@@ -42,6 +46,7 @@ pub mod document;
 pub mod enrolment;
 pub mod failure;
 pub mod handlers;
+pub mod health;
 pub mod joining;
 pub mod journal;
 pub mod kept_name;
@@ -55,8 +60,10 @@ pub mod outbound;
 pub mod prepared;
 pub mod refused;
 pub mod reload_socket;
+pub mod rollouts;
 pub mod tags;
 pub mod text;
 pub mod tls;
 pub mod traffic;
 pub mod verdict;
+mod versioned;

@@ -6,11 +6,12 @@ pub mod monitor;
 mod priority;
 
 use std::io::{IsTerminal, Write};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::fmt::MakeWriter;
@@ -83,7 +84,7 @@ pub fn start(level: LevelFilter, format: LogFormat) -> Log {
 
 impl Log {
     pub fn set_level(&self, level: LevelFilter) {
-        *LEVEL.lock().unwrap_or_else(PoisonError::into_inner) = level;
+        *LEVEL.lock() = level;
         update_filter();
     }
 
@@ -122,7 +123,7 @@ fn enqueue(queue: &SyncSender<Item>, level: Level, line: Vec<u8>) {
 }
 
 fn own_level() -> LevelFilter {
-    *LEVEL.lock().unwrap_or_else(PoisonError::into_inner)
+    *LEVEL.lock()
 }
 
 fn update_filter() {

@@ -12,7 +12,7 @@ pub use tidings_proto::base::shares::*;
 use tidings_proto::state::memory::ProcessMemory;
 
 pub use self::voter::VoterMemory;
-use crate::os::number_after;
+use crate::os::{number_after, release_free_memory};
 
 /// Runs until the node stops.
 pub async fn keep_measuring(node: Node, mut voter: Option<VoterMemory>) -> Result<(), Stopped> {
@@ -20,6 +20,7 @@ pub async fn keep_measuring(node: Node, mut voter: Option<VoterMemory>) -> Resul
         // A container can be resized while it runs.
         let ceilings = ceilings();
         for _ in 0..MEASUREMENTS_PER_REVIEW {
+            release_free_memory();
             // This fails while the process has no file left. The last measurement serves meanwhile.
             let status = fs::read_to_string("/proc/self/status").ok();
             if let Some(mut process) = status.and_then(|status| measure(&ceilings, &status)) {

@@ -108,14 +108,27 @@ pub(crate) fn is_link_local(ip: IpAddr) -> bool {
     }
 }
 
-/// Makes glibc return the memory of large values to the system when they are freed. By default it
-/// raises the threshold for this to the largest size ever freed, and keeps the memory of deleted
-/// keys.
-pub fn set_mmap_threshold() {
+/// Lets glibc reuse the memory of large values, which would otherwise fault in page by page for each
+/// copy. [`release_free_memory`] gives it back, but not its addresses. So under `ulimit -v` or `-d`,
+/// each large value keeps a mapping of its own.
+pub fn set_heap_thresholds() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    if glibc::mallopt(glibc::M_MMAP_THRESHOLD, LARGE_BYTES) == 0 {
-        tracing::warn!("the memory of deleted values may stay with this process: mallopt refused");
+    {
+        let is_limited = [Resource::As, Resource::Data].map(|it| getrlimit(it).current.is_some());
+        let (mapped, trimmed) =
+            if is_limited.contains(&true) { (128 << 10, 128 << 10) } else { (4 << 20, 16 << 20) };
+        if glibc::mallopt(glibc::M_MMAP_THRESHOLD, mapped) == 0
+            || glibc::mallopt(glibc::M_TRIM_THRESHOLD, trimmed) == 0
+        {
+            tracing::warn!("large values may cost more time or memory: mallopt refused");
+        }
     }
+}
+
+/// Returns the free pages of the heap to the system.
+pub(crate) fn release_free_memory() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    glibc::malloc_trim(0);
 }
 
 /// Keeps glibc from reserving 64 MiB for each thread if the address space is limited, because that
@@ -128,20 +141,18 @@ pub fn share_heap_if_limited() -> Result<(), String> {
     Ok(())
 }
 
-/// The initial threshold of glibc.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-const LARGE_BYTES: std::ffi::c_int = 128 * 1024;
-
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[allow(unsafe_code)] // no safe crate has this function; it takes and returns plain numbers
+#[allow(unsafe_code)] // no safe crate has these functions; they take and return plain numbers
 mod glibc {
     use std::ffi::c_int;
 
+    pub(super) const M_TRIM_THRESHOLD: c_int = -1;
     pub(super) const M_MMAP_THRESHOLD: c_int = -3;
     pub(super) const M_ARENA_MAX: c_int = -8;
 
     unsafe extern "C" {
         pub(super) safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
+        pub(super) safe fn malloc_trim(pad: usize) -> c_int;
     }
 }
 

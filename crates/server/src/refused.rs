@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 pub static REDIS: Refused = Refused(Mutex::new(BTreeMap::new()));
 
@@ -29,7 +30,7 @@ struct Tally {
 impl Refused {
     /// Returns whether this command had no recent refusal.
     pub fn note(&self, command: Command, now: Instant) -> bool {
-        let mut all = self.locked();
+        let mut all = self.0.lock();
         let count = all.get(&command).map_or(0, |tally| tally.count) + 1;
         all.insert(command, Tally { count, last: now }).is_none_or(|it| now >= it.last + RECENT)
     }
@@ -40,12 +41,12 @@ impl Refused {
             let probe = command.is_probe.to_string();
             (vec![("command", command.to_string()), ("probe", probe)], tally.count)
         };
-        self.locked().iter().map(sample).collect()
+        self.0.lock().iter().map(sample).collect()
     }
 
     /// The recent refusals that programs suffer from, such as "EVAL, SET NX".
     pub fn recent(&self, now: Instant) -> Option<String> {
-        let all = self.locked();
+        let all = self.0.lock();
         let recent = all.iter().filter(|(it, tally)| it.is_missed() && now < tally.last + RECENT);
         let names: Vec<_> = recent.clone().take(NAMED_MAX).map(|(it, _)| it.to_string()).collect();
         let more = match recent.count() - names.len() {
@@ -53,10 +54,6 @@ impl Refused {
             more => format!(" and {more} more"),
         };
         (!names.is_empty()).then(|| names.join(", ") + &more)
-    }
-
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<Command, Tally>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

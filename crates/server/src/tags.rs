@@ -5,7 +5,7 @@
 //! A start and a reload both decide this in [`Sources::follow`].
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -191,18 +191,7 @@ struct Content {
 }
 
 fn read_file(file: &Path) -> io::Result<Changes> {
-    // A start reports a directory that it cannot use.
-    let absences = [ErrorKind::NotFound, ErrorKind::NotADirectory];
-    let bytes = match std::fs::read(file) {
-        Err(error) if absences.contains(&error.kind()) => return Ok(Changes::new()),
-        other => other?,
-    };
-
-    let Content { version, changes } = serde_json::from_slice(&bytes)?;
-    if version != VERSION {
-        return Err(io::Error::other(format!("version {version} is of a later release")));
-    }
-    Ok(changes)
+    Ok(crate::versioned::read(file, VERSION)?.map_or_default(|content: Content| content.changes))
 }
 
 fn write_file(file: &Path, content: &Content) -> io::Result<()> {

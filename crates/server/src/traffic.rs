@@ -4,9 +4,10 @@
 //! always the agent's own words: clients can neither add series without limit nor leak data.
 
 use std::fmt;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -124,7 +125,7 @@ impl RequestSeries {
 
     /// The code must come from a fixed set.
     pub fn count_error(&self, code: &str) {
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut errors = self.errors.lock();
         let place = errors.iter().position(|(known, _)| known == code).unwrap_or_else(|| {
             let mut labels = self.labels.clone();
             labels.push(("code", code.to_owned()));

@@ -2,6 +2,7 @@
 //! lines.
 
 pub mod duration;
+mod table;
 
 use std::time::Duration;
 
@@ -11,11 +12,15 @@ use tidings_proto::config::{
     Zones,
 };
 
+pub use self::table::SETTINGS;
+
 /// One setting of [`Config`].
 pub struct Setting {
     pub name: &'static str,
     /// The key in an agent's configuration file, including its section.
     pub key: &'static str,
+    /// What the manual says about it.
+    pub about: &'static str,
     pub expected: &'static str,
     pub read: fn(&mut Config, &str) -> Option<()>,
     pub show: fn(&Config) -> String,
@@ -32,44 +37,6 @@ trait Written: Sized {
     fn read(text: &str) -> Option<Self>;
     fn show(&self) -> String;
 }
-
-macro_rules! settings {
-    ($($name:ident: $kind:ty),* $(,)?) => {
-        &[$(Setting {
-            name: stringify!($name),
-            key: concat!("gossip.", stringify!($name)),
-            expected: <$kind as Written>::EXPECTED,
-            read: |config, text| {
-                config.$name = Written::read(text)?;
-                Some(())
-            },
-            show: |config| Written::show(&config.$name),
-            copy: |to, from| to.$name.clone_from(&from.$name),
-            is_list: <$kind as Written>::IS_LIST,
-        }),*]
-    };
-}
-
-/// All settings but the cluster's name, and `durable`, which a data directory decides.
-pub const SETTINGS: &[Setting] = settings! {
-    probe_period: Duration, probe_timeout: Duration, indirect_probes: usize,
-    stream_probe: bool, pause_tolerated: Duration, suspicion_alpha: f64,
-    suspicion_beta: f64, suspicion_confirmations: usize, accusers_required: usize,
-    witnesses: usize, refused_wait: Duration, local_health_max: u32,
-    detector: Detector, heartbeat_rounds: u32, heartbeat_fanout: usize, phi_threshold: f64,
-    phi_window: usize, phi_min_deviation: Duration, phi_pause: Duration, tick: Duration,
-    fanout: usize, eager_fanout: usize, batch: Duration, transmit_factor: f64,
-    damping: Damping, damping_threshold: u32, pull_interval: Duration,
-    datagram_bytes: usize, changes_bytes: usize, burst_packets: usize, queue_max: usize, spread_target: Duration, bytes_per_second: usize, aggregate_interval: Duration, seed_every: u32,
-    recontacts: usize, cut_quiet: Duration, split_policy: SplitPolicy, split_quorum: usize, member_retention: Duration, anti_entropy: bool, gossip: bool,
-    flap_half_life: Duration, peer_allowance: u32, peer_writes: u32,
-    state_bytes_max: usize, keyspace_bytes_max: usize, tombstone_bytes_max: usize,
-    syncs_max: usize, reconciliation: Reconciliation, scrub_cycle: Duration, event_window: Duration, events_per_origin: usize,
-    clock_bound: Duration, gc_interval: Duration, peer_choice: PeerChoice, broadcast: Broadcast,
-    hot_threshold: u32, hot_window: Duration, hot_bias: f64, hot_shed: usize,
-    zone_crossing: f64, zones: Zones, probe_order: ProbeOrder, avoid_suspects: Avoidance,
-    compression: bool,
-};
 
 pub fn find(name: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|s| s.name == name)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tidings_proto::io::{Command, CommandError, CommandId, Input, Reply};
+use tidings_proto::io::{Command, CommandError, CommandId, Contribution, Input, Reply};
 use tidings_proto::node::EntryView;
 use tidings_proto::{Config, Node, NodeId, Time, View};
 
@@ -108,6 +108,13 @@ impl World {
 
     pub fn emit(&mut self, host: usize, name: &str, payload: &[u8]) -> CommandId {
         self.command(host, Command::Emit { name: name.to_owned(), payload: payload.to_vec() })
+    }
+
+    /// Sets a number of an aggregate that is withdrawn after its lifetime.
+    pub fn contribute_for(&mut self, host: usize, name: &str, value: f64, lifetime: Duration) {
+        let own = Contribution { value, quantiles: false };
+        self.command(host, Command::Contribute { name: name.to_owned(), own: Some(own) });
+        self.drive(host, |node, _, _| node.limit_contribution(name, own, lifetime));
     }
 
     /// Tells a node that all the members which it misses are gone for good.

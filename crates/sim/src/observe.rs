@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidings_proto::base::clocks::{Dot, Hlc};
 use tidings_proto::base::operation::Kind;
 use tidings_proto::io::{
-    Alarm, Command, CommandError, CommandId, Event, Member, MemberChange, Reply, Status,
+    Alarm, Command, CommandError, CommandId, Event, Member, MemberChange, Reply,
 };
 use tidings_proto::{NodeId, Time, View};
 
@@ -248,7 +248,7 @@ pub(crate) type SharedValue = Option<Arc<[u8]>>;
 
 /// Whether this node would send clients to a member, as the catalog of the library decides it.
 pub fn is_in_lookups(view: &View<'_>, member: NodeId) -> bool {
-    let is_offered = |known: Member| matches!(known.status, Status::Alive | Status::Suspect);
+    let is_offered = |known: Member| known.status.is_live();
     view.is_live(member)
         && view.member_by_id(member).is_some_and(is_offered)
         && !view.avoided().contains(&member)

@@ -217,3 +217,38 @@ fn the_p99_of_many_nodes_is_within_two_per_cent_everywhere() {
         assert!(off(result, truth) <= 0.02, "node {at}: {result}, not {truth}");
     }
 }
+
+#[test]
+fn a_number_leaves_the_sum_after_its_lifetime_unless_it_is_put_again() {
+    let mut world = joined(7, WorldConfig::default(), 5, &Config::lan());
+    let lifetime = Duration::from_secs(10);
+    for (hosts, sum) in [(0..5, 500.0), (0..4, 400.0)] {
+        for _ in 0..5 {
+            hosts.clone().for_each(|host| world.contribute_for(host, "load", 100.0, lifetime));
+            world.run_for(Duration::from_secs(5));
+        }
+        (0..5).for_each(|host| assert!(off(outcome(&world, host).sum, sum) < 0.01));
+    }
+}
+
+#[test]
+fn the_last_number_disappears_everywhere_within_three_epochs() {
+    let n = 50;
+    for lifetime in [None, Some(Duration::from_secs(20))] {
+        let mut world = joined(8, WorldConfig::default(), n, &Config::lan());
+        let (name, own) = ("load".to_owned(), Contribution { value: 3.0, quantiles: false });
+        match lifetime {
+            Some(lifetime) => world.contribute_for(0, &name, own.value, lifetime),
+            None => _ = world.command(0, Command::Contribute { name, own: Some(own) }),
+        }
+        world.run_for(Duration::from_secs(20));
+        assert!(off(outcome(&world, n - 1).sum, 3.0) < 0.05);
+
+        if lifetime.is_none() {
+            world.command(0, Command::Contribute { name: "load".to_owned(), own: None });
+        }
+        let wait = epoch(&world, n) * 3;
+        world.run_for(wait);
+        (0..n).for_each(|host| assert_eq!(world.view(host).aggregate("load"), None, "{host}"));
+    }
+}

@@ -114,3 +114,25 @@ fn conflicts_are_kept_within_bounds() {
     assert_eq!(kept.values().max(), Some(&CONFLICTS_MAX));
     assert_eq!(reported(&world).len(), CONFLICTS_MAX + 60);
 }
+
+/// The member at which the writes meet can get the losing one before it knows the writer again.
+#[test]
+fn a_write_that_loses_at_a_restarted_member_is_listed_by_its_writer() {
+    for seed in 0..20 {
+        let mut world = joined(seed, recorded(), 2, &Config { durable: true, ..Config::local() });
+        world.write(0, "key", Some("old"));
+        world.run_for(Duration::from_secs(2));
+        world.crash(1);
+        world.write(0, "key", Some(&*"lost".repeat(1000)));
+        world.run_for(Duration::from_millis(100 * seed + 100));
+
+        world.pause(0);
+        world.restart(1);
+        world.run_for(Duration::from_secs(4));
+        world.write(1, "key", None::<&str>);
+        world.run_for(Duration::from_millis(100));
+        world.resume(0);
+        world.run_for(Duration::from_secs(60));
+        assert_eq!(world.view(0).conflicts().count(), 1, "seed {seed}");
+    }
+}

@@ -37,7 +37,8 @@ fn set(value: &str) -> FlagChange {
 }
 
 fn stage(value: &str, basis_points: u16, zone: Option<&str>) -> FlagChange {
-    let share = Share { basis_points, zone: zone.map(str::to_owned), tolerated_points: 0 };
+    let share =
+        Share { basis_points, zone: zone.map(str::to_owned), tolerated_points: 0, service: None };
     FlagChange::Stage { value: value.to_owned(), share }
 }
 

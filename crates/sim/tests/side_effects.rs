@@ -112,7 +112,7 @@ impl Setting {
         }
     }
 
-    /// How many times the bytes a write may cost, by `docs/operating/tuning.md`.
+    /// How many times the bytes a write may cost, by `design/protocol/overload.md`.
     fn allowed_ratio(self, run: Run) -> f64 {
         match (self, run.load) {
             // Gossip sends a random number of copies.
@@ -127,7 +127,7 @@ impl Setting {
         }
     }
 
-    /// How much later the slowest write may arrive, by `docs/operating/tuning.md`.
+    /// How much later the slowest write may arrive, by `design/protocol/overload.md`.
     fn allowed_delay(self, load: Load, without: Cost) -> Duration {
         let is_gossiped = load == Load::LargeValues;
         let (writes, _) = load.pace();

@@ -91,7 +91,6 @@ pub(crate) enum Motion {
         decided: Appended<Rank>,
     },
     Accept(Pending),
-    /// Only for owners whose votes say that they can read it.
     AcceptAbridged(Abridged),
     Write {
         changes: Arc<Vec<Change>>,
@@ -112,10 +111,8 @@ pub(crate) struct Vote {
     /// For `Read`: the records that differ from the leader's, by the places of their keys.
     pub(crate) differences: Vec<(usize, Option<Encoded>)>,
     /// For `Read`: the records of the decided batch are on its disk.
-    pub(crate) has_written: Appended<bool>,
-    pub(crate) has_shadows: Appended<bool>,
-    /// A mark that only release 0.8 reads.
-    pub(crate) reads_abridged: Appended<bool>,
+    pub(crate) has_written: bool,
+    pub(crate) has_shadows: bool,
 }
 
 /// One send of a command to the owner that is to lead it.
@@ -266,17 +263,7 @@ record!(Rank { ballot, number });
 record!(Pledge { promised, rank });
 record!(Change { key, record, intent, is_fresh, follows_shadows });
 record!(Pending { rank, batch });
-record!(Vote {
-    trust,
-    is_full,
-    wall_ms,
-    vouched,
-    pending,
-    differences,
-    has_written,
-    has_shadows,
-    reads_abridged
-});
+record!(Vote { trust, is_full, wall_ms, vouched, pending, differences, has_written, has_shadows });
 record!(Progress { rank, gap });
 record!(Order {
     partition,

@@ -45,7 +45,7 @@ impl Default for Config {
             heartbeat: Duration::from_millis(50),
             upkeep: Duration::from_secs(30),
             gathering: Duration::from_secs(110),
-            split_above: 1024,
+            split_above: 256,
             large_batch_bytes: 8 << 10,
             assumes_restore: false,
             resolvers: None,

@@ -45,10 +45,10 @@ impl Lie {
                 Question::read_of(&key)
             }
             Lie::LastDelete => {
-                let (is_repair, intent) = (false.into(), Intent::default().into());
+                let (is_repair, intent) = (false, Intent::default().into());
                 Question::Write { key, record: delete(u64::MAX), is_repair, intent }
             }
-            Lie::Hand => Question::Hand { key, record: delete(1), is_late: false.into() },
+            Lie::Hand => Question::Hand { key, record: delete(1), is_late: false },
             Lie::DropShadow => Question::Shadow { key, shadow: None },
             Lie::Prepare => {
                 let ballot = Ballot { epoch, counter: u64::MAX, random: u64::MAX, leader: to };

@@ -24,7 +24,7 @@ pub(crate) enum Message {
         epoch: u64,
         fence: Option<Fence>,
         result: Outcome,
-        wall_ms: Appended<u64>,
+        wall_ms: u64,
         speed: Appended<Speed>,
     },
     Ring(Arc<Ring>),
@@ -80,15 +80,15 @@ pub(crate) enum Question {
     Read {
         key: Bytes,
         known: Option<u128>,
-        wants_shadow: Appended<bool>,
+        wants_shadow: bool,
         /// Here and below: the caller accepts a stale answer. See `node/holding.rs`.
-        is_weak: Appended<bool>,
+        is_weak: bool,
     },
     /// `is_repair` if it only passes on what was read.
     Write {
         key: Bytes,
         record: Encoded,
-        is_repair: Appended<bool>,
+        is_repair: bool,
         intent: Appended<Intent>,
     },
     /// A write that leaves no hint if it fails, because the caller keeps the record until it is taken.
@@ -96,10 +96,9 @@ pub(crate) enum Question {
         key: Bytes,
         record: Encoded,
         /// The caller has been removed from the ring.
-        is_late: Appended<bool>,
+        is_late: bool,
     },
-    /// Adds to the shadow of a key, or drops it. Only a node that has shown a shadow, or its lack of
-    /// one, can read this question.
+    /// Adds to the shadow of a key, or drops it.
     Shadow {
         key: Bytes,
         shadow: Option<Arc<Shadow>>,
@@ -116,14 +115,14 @@ pub(crate) enum Question {
         span: Range<Position>,
         limit: usize,
         only: Option<Vec<u64>>,
-        skips_pieces: Appended<bool>,
-        is_weak: Appended<bool>,
+        skips_pieces: bool,
+        is_weak: bool,
         wanted: Appended<Wanted>,
     },
     /// The names of pieces, each with the digest of a copy that the caller has.
     Pieces {
         names: Vec<(Bytes, Option<u128>)>,
-        is_weak: Appended<bool>,
+        is_weak: bool,
     },
     /// The sum of all partitions that this member and the receiver own.
     Total {
@@ -153,7 +152,7 @@ pub(crate) enum Question {
         pass: u64,
         time: u64,
         /// Others may not have settled yet, so the owner must not vouch.
-        is_early: Appended<bool>,
+        is_early: bool,
     },
     Remove {
         pass: u64,
@@ -168,8 +167,7 @@ pub(crate) enum Question {
     Pending,
     Ping,
     Confirm(Arc<Vec<Claim>>),
-    /// The names of strays, each with its digest. Only a node that has said `reads_digests` can read
-    /// this question.
+    /// The names of strays, each with its digest.
     Digests(Vec<(Bytes, u128)>),
 }
 
@@ -213,12 +211,7 @@ pub(crate) struct Claim {
 
 impl Question {
     pub(crate) fn read_of(key: &Bytes) -> Question {
-        Question::Read {
-            key: key.clone(),
-            known: None,
-            wants_shadow: false.into(),
-            is_weak: true.into(),
-        }
+        Question::Read { key: key.clone(), known: None, wants_shadow: false, is_weak: true }
     }
 
     /// Whether it writes copies that a read has merged to more than any owner takes.
@@ -230,7 +223,7 @@ impl Question {
         match self {
             Question::Read { is_weak, .. }
             | Question::Scan { is_weak, .. }
-            | Question::Pieces { is_weak, .. } => is_weak.0 == Some(true),
+            | Question::Pieces { is_weak, .. } => *is_weak,
             _ => false,
         }
     }
@@ -247,14 +240,14 @@ pub(crate) enum Answer {
         is_known: bool,
         trust: Trust,
         wall_ms: u64,
-        /// Absent if the release of this node keeps no shadows. Empty unless the caller wants it.
-        shadow: Appended<Option<Arc<Shadow>>>,
+        /// `None` unless the caller wants it.
+        shadow: Option<Arc<Shadow>>,
         progress: Appended<Progress>,
     },
     /// The write is durable. `newest` is the latest timestamp that the owner had before.
     Held {
         newest: Stamp,
-        trust: Appended<Trust>,
+        trust: Trust,
     },
     Edited(Result<(i64, Copies), Error>),
     /// These four answer a delegated request.
@@ -268,8 +261,8 @@ pub(crate) enum Answer {
         end: Position,
         trust: Trust,
         wall_ms: u64,
-        vouched: Appended<Mark>,
-        vouched_ms: Appended<u64>,
+        vouched: Mark,
+        vouched_ms: u64,
         progress: Appended<Progress>,
     },
     /// The same for [`Wanted::Outlines`].
@@ -289,7 +282,6 @@ pub(crate) enum Answer {
     Sums {
         sums: Vec<u128>,
         trust: Trust,
-        reads_digests: Appended<bool>,
     },
     Partitions(Vec<PartitionSum>),
     /// `None` if the span has too many records for a walk.
@@ -298,7 +290,7 @@ pub(crate) enum Answer {
     /// The keys of each partition, and those of them that are outside database 0.
     Counts {
         all: Vec<u64>,
-        others: Appended<BTreeMap<(Partition, Database), u64>>,
+        others: BTreeMap<(Partition, Database), u64>,
     },
     /// Whether the member has each of the records, and takes it to be dead.
     Checked {
@@ -335,8 +327,8 @@ pub(crate) struct PartitionSum {
     pub(crate) fence: Fence,
     pub(crate) trust: Trust,
     /// These two are those of `Stored`.
-    pub(crate) vouched: Appended<Mark>,
-    pub(crate) is_damaged: Appended<bool>,
+    pub(crate) vouched: Mark,
+    pub(crate) is_damaged: bool,
     pub(crate) pledge: Appended<Pledge>,
 }
 
@@ -349,14 +341,6 @@ impl Answer {
             | Answer::Pieces { progress, .. } => progress.0,
             _ => None,
         }
-    }
-}
-
-impl Trust {
-    /// The mark for which an owner vouches. One whose standing was stored without a mark has either
-    /// followed every removal of tombstones or discarded its records.
-    pub(crate) fn vouched(self, named: Appended<Mark>, settled: Mark) -> Mark {
-        named.0.unwrap_or(if self == Trust::Lacking { Mark::default() } else { settled })
     }
 }
 
@@ -426,7 +410,7 @@ variants!(Answer {
     3 Held { newest, trust },
     4 Edited(result),
     5 Page { records, end, trust, wall_ms, vouched, vouched_ms, progress },
-    6 Sums { sums, trust, reads_digests },
+    6 Sums { sums, trust },
     7 Partitions(sums),
     8 Walked(page),
     9 Report(report),

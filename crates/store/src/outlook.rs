@@ -75,6 +75,6 @@ impl Survey {
 
     fn condition(&self, id: StoreId) -> Option<&Condition> {
         let (_, report) = self.members.iter().find(|(member, _)| member.id == id)?;
-        report.as_ref().ok()?.condition.0.as_ref()
+        Some(&report.as_ref().ok()?.condition)
     }
 }

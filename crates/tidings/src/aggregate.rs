@@ -1,10 +1,13 @@
 //! Aggregates: numbers that are computed over all members.
 
+use std::time::Duration;
+
 pub use tidings_proto::aggregation::message::Extreme;
 pub use tidings_proto::aggregation::tally::Outcome;
 use tidings_proto::io::{Command, Contribution};
+use tokio::sync::oneshot;
 
-use crate::driver::Handle;
+use crate::driver::{DriverRequest, Handle};
 use crate::errors::{Error, Stopped};
 
 /// The sum, mean, extremes, count and quantiles of the numbers that the members contribute under
@@ -30,11 +33,12 @@ pub struct Aggregate {
     node: Handle,
     name: String,
     quantiles: bool,
+    lifetime: Option<Duration>,
 }
 
 impl Aggregate {
     pub(crate) fn new(node: Handle, name: String) -> Aggregate {
-        Aggregate { node, name, quantiles: false }
+        Aggregate { node, name, quantiles: false, lifetime: None }
     }
 
     /// Includes this node's number in the quantiles. All contributing members should do the same.
@@ -43,9 +47,21 @@ impl Aggregate {
         self
     }
 
+    /// Withdraws each number after this time, unless another one is put before.
+    pub fn with_lifetime(mut self, lifetime: Duration) -> Aggregate {
+        self.lifetime = Some(lifetime);
+        self
+    }
+
     /// Sets this node's number, which counts from the next epoch on.
     pub async fn put(&self, value: f64) -> Result<(), Error> {
-        self.contribute(Some(Contribution { value, quantiles: self.quantiles })).await
+        let own = Contribution { value, quantiles: self.quantiles };
+        let Some(lifetime) = self.lifetime else { return self.contribute(Some(own)).await };
+
+        let (reply, replied) = oneshot::channel();
+        let request = DriverRequest::ContributeFor(self.name.clone(), own, lifetime, reply);
+        self.node.send_request(request).await?;
+        replied.await.map_err(|_| Error::Stopped)?.map(drop).map_err(Error::Refused)
     }
 
     /// Removes this node's number.

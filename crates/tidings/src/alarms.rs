@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 
-use tidings_proto::io::{Alarm, Member, Status};
+use tidings_proto::io::{Alarm, Member};
 use tidings_proto::trust::Flaw;
 
 pub(crate) const NO_LOGIN: &str =
@@ -33,9 +33,7 @@ pub fn with_names<M: Borrow<Member>>(
             let is_bystander = |member: &Member| {
                 let is_there = member.addr.ip().to_canonical() == from.ip().to_canonical()
                     && (may_be_relayed || member.addr.port() == from.port());
-                is_there
-                    && member.name != *name
-                    && (may_be_relayed || matches!(member.status, Status::Alive | Status::Suspect))
+                is_there && member.name != *name && (may_be_relayed || member.status.is_live())
             };
             match members.any(|member| is_bystander(member.borrow())) {
                 true => text.replace(&format!(" at {from}"), ""),

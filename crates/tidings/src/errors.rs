@@ -17,6 +17,10 @@ pub use tidings_proto::io::{CommandError, JoinFailure};
 
 use self::keyring::KeyringFault;
 
+/// Ends each refusal of a reload that force overcomes. `tidings setup` withholds this advice.
+#[doc(hidden)]
+pub const OR_FORCE: &str = ", or force the reload";
+
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -58,6 +58,18 @@
 //! - [`Watch::next`] and the `next` of all other watches lose no change: the next call returns it.
 //! - Reads and waits, such as [`Keyspace::get`] and [`kv::Token::receipt`], have no effect.
 //! - [`Node::leave`] and [`Node::stop`] may still take effect. Call them again to wait for the end.
+//! - The program on the other node may still get the question of [`Node::ask_member`].
+//! - If you drop the future of [`Builder::start`], the node ends. The next start with the same data
+//!   directory waits until that directory is free.
+//!
+//! # Logging
+//!
+//! Set your subscriber of `tracing` before you start the node. Joins and leaves have the level
+//! `info`, and changes of tags have the level `debug`.
+//!
+//! Each line is inside a span `node` with the field `name`, so a prefix such as
+//! `node{name="web-1"}` distinguishes several nodes in one test. The span has the target `tidings`
+//! and the level `error`, so the prefix also appears in a log that shows only warnings.
 //!
 //! # Features
 //!

@@ -28,6 +28,9 @@ use crate::watch::{EventWatch, Indexes, Selection, Watch};
 /// when the last handle is dropped; the other members then see a failure. Call [`Node::leave`]
 /// first to leave the cluster properly.
 ///
+/// Once the node has ended, calls that need it fail, and its watches end. If it has a thread of its
+/// own, that thread ends when the calls in progress have returned.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -28,6 +28,10 @@
 //!
 //! That suits caches, and work that may run twice.
 //!
+//! A node that has not joined yet knows only itself, so it owns every key too. If a node gets a
+//! request for a key that it does not own, let it serve or refuse the request. Do not forward it,
+//! because nodes that disagree can forward it in a circle.
+//!
 //! # One owner for each shard
 //!
 //! If a shard must not have two owners, copy the example `handover`. It comes with this crate, in
@@ -72,6 +76,8 @@
 //! - **A paused program can act on an old answer.** Where that would do harm, let the owner also
 //!   take a lock of the module `strong`, which has a fencing token.
 //!
+//! The file `README.md` in the example's folder has all of its rules and guarantees.
+//!
 //! # A rule for partitions only
 //!
 //! The example builds on [`KeepMajority`](crate::config::SplitPolicy::KeepMajority) and
@@ -90,6 +96,14 @@
 //! let is_mine = split.may_hold && Owners::among(holders).of("job")[0].name == node.name();
 //! # Ok(()) }
 //! ```
+//!
+//! The smaller side loses `may_hold` before the larger side lists its members as free, and after
+//! the partition, the keys return in the same way. So a key has no working owner for some seconds,
+//! and none at all while no side has a majority. The program must give up its keys within seconds,
+//! which it cannot do while it is paused or hangs.
+//!
+//! If a partition hides a join or a change of a weight from the old owner of a key, both owners
+//! hold the key until the old one loses `may_hold`.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -131,6 +145,9 @@ impl Owners {
 
     /// Spreads the owners of each key as evenly as possible over the values of this tag, which is
     /// usually `zone`. The members without it form one more zone. The first owner stays the same.
+    ///
+    /// Zones take precedence over weights. With three zones and three copies, a member that is
+    /// alone in its zone has every key.
     pub fn zones(mut self, tag: &str) -> Owners {
         let mut numbers = BTreeMap::new();
         for Candidate { member, zone, .. } in &mut self.candidates {
@@ -147,6 +164,14 @@ impl Owners {
     ///
     /// All nodes must use the same weights, so take them from a tag:
     /// `|member| member.tag("cores").and_then(|cores| cores.parse().ok()).unwrap_or(1)`.
+    ///
+    /// A change of a tag does not wake a watch of member keys. So if you compute the owners
+    /// whenever a key such as `ready` changes, publish the weight as the value of that key instead.
+    ///
+    /// When a weight changes, only copies that this member gains or loses move. The second and
+    /// later copies follow the weights less closely, because a member has at most one copy of a
+    /// key. The shares are random, so a share of 100 keys typically deviates by 10 % from its
+    /// expected size, and a share of 10,000 keys by 1 %.
     pub fn weights(mut self, mut weight: impl FnMut(&Member) -> u32) -> Owners {
         for candidate in &mut self.candidates {
             candidate.weight = weight(&candidate.member);
@@ -188,7 +213,7 @@ impl Owners {
     }
 }
 
-// docs/library/sharding.md specifies all that follows. Any change would move the keys of programs.
+// design/owners.md specifies all that follows. Any change would move the keys of programs.
 
 #[derive(Clone, Debug)]
 struct Candidate {
@@ -265,7 +290,8 @@ mod tests {
         }
     }
 
-    /// From the program in the manual. The last bit would change the owner of too few keys to notice.
+    /// From the program in `design/owners.md`. The last bit would change the owner of too few keys
+    /// to notice.
     #[test]
     fn distances_never_change() {
         let sum: u64 = (1..1000).map(|number| distance(mix(number) | 1)).sum();

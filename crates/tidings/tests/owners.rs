@@ -12,7 +12,7 @@ use tokio::time::sleep;
 /// The Python program on that page has computed the table and the hash.
 #[tokio::test]
 async fn results_are_those_of_the_manual() {
-    let page = include_str!("../../../docs/library/sharding.md");
+    let page = include_str!("../../../design/owners.md");
     let plain = Owners::among(members(6).await).copies(4);
     let weighted = plain.clone().weights(rising);
     let kinds = [plain, weighted.clone(), weighted.zones("zone")];

@@ -106,11 +106,9 @@ fn unlisted(folder: &str, index: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn an_index_lists_every_page() {
-    for folder in ["docs", "design"] {
-        let missing = unlisted(folder, "README.md");
-        assert!(missing.is_empty(), "{folder}/README.md does not list {missing:?}");
-    }
+fn the_index_lists_every_design_document() {
+    let missing = unlisted("design", "README.md");
+    assert!(missing.is_empty(), "design/README.md does not list {missing:?}");
 }
 
 #[test]
@@ -120,10 +118,14 @@ fn the_book_has_every_page() {
 }
 
 #[test]
-fn the_manual_has_few_pages() {
-    const PAGES_MAX: usize = 65;
-    let count = pages(&root().join("docs")).len();
-    assert!(count <= PAGES_MAX, "{count} pages, expected at most {PAGES_MAX}: extend another page");
+fn the_written_pages_stay_short() {
+    let texts = pages(&root().join("docs")).into_iter().map(|it| fs::read_to_string(it).unwrap());
+    let written = texts.filter(|text| !text.starts_with("<!-- Generated"));
+    let mut words = Vec::from_iter(written.map(|text| text.split_whitespace().count()));
+    words.sort_unstable();
+
+    let (total, median) = (words.iter().sum::<usize>(), words[words.len() / 2]);
+    assert!(total <= 65_000 && median <= 900, "{total} words, and {median} on the median page");
 }
 
 #[test]

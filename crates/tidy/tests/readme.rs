@@ -86,13 +86,6 @@ const MEMBERSHIP: &[Figure] = &[
         cells: Cells::Columns("100 | idle UDP and TCP, B/s per agent", [1, 0]),
         shown: Shown::InManual,
     },
-    Figure {
-        says: "traffic of an agent while 30 of 100 keep freezing, B/s",
-        page: "cluster",
-        peer: "Serf",
-        cells: Cells::Columns("100 | 30 agents freeze, UDP and TCP, B/s per agent", [1, 0]),
-        shown: Shown::InManual,
-    },
 ];
 
 const DISCOVERY: &[Figure] = &[
@@ -118,31 +111,10 @@ const DISCOVERY: &[Figure] = &[
         shown: Shown::InManual,
     },
     Figure {
-        says: "Traefik drops two dead hosts of five, s",
-        page: "fleet",
-        peer: "Consul",
-        cells: Cells::Columns("two dead hosts of five: gone from Traefik, s", [0, 1]),
-        shown: Shown::InManual,
-    },
-    Figure {
-        says: "`?passing` drops two dead hosts of five, s",
-        page: "fleet",
-        peer: "Consul",
-        cells: Cells::Columns("two dead hosts of five: gone from `?passing`, s", [0, 1]),
-        shown: Shown::InManual,
-    },
-    Figure {
         says: "a day of restarts and failures: instance-seconds with a dead backend offered",
         page: "fleet",
         peer: "Consul",
         cells: Cells::Columns("**all of these**: dead offered", [0, 1]),
-        shown: Shown::InManual,
-    },
-    Figure {
-        says: "the same for a client that reads the checks itself",
-        page: "fleet",
-        peer: "Consul",
-        cells: Cells::Columns("**all of these**: dead offered", [2, 3]),
         shown: Shown::InManual,
     },
     Figure {
@@ -232,13 +204,6 @@ const STORE: &[Figure] = &[
         shown: Shown::InManual,
     },
     Figure {
-        says: "one member: CPU time for a `SET`, µs",
-        page: "store",
-        peer: "Kvrocks",
-        cells: Cells::Rows(["`SET`, uncached: one member", "`SET`, uncached: Kvrocks"], 1),
-        shown: Shown::InManual,
-    },
-    Figure {
         says: "one member: `GET` per second",
         page: "store",
         peer: "Kvrocks",
@@ -246,31 +211,10 @@ const STORE: &[Figure] = &[
         shown: Shown::InManual,
     },
     Figure {
-        says: "one member: CPU time for a `GET`, µs",
-        page: "store",
-        peer: "Kvrocks",
-        cells: Cells::Rows(["`GET`, uncached: one member", "`GET`, uncached: Kvrocks"], 1),
-        shown: Shown::InManual,
-    },
-    Figure {
         says: "three members: `SET` per second",
         page: "store",
         peer: "etcd",
         cells: Cells::Rows(["`SET`, uncached: three members", "`SET`, uncached: etcd"], 0),
-        shown: Shown::InManual,
-    },
-    Figure {
-        says: "three members: CPU time for a `SET`, µs",
-        page: "store",
-        peer: "etcd",
-        cells: Cells::Rows(["`SET`, uncached: three members", "`SET`, uncached: etcd"], 1),
-        shown: Shown::InManual,
-    },
-    Figure {
-        says: "three members: CPU time for a `GET`, µs",
-        page: "store",
-        peer: "etcd",
-        cells: Cells::Rows(["`GET`, uncached: three members", "`GET`, uncached: etcd"], 1),
         shown: Shown::InManual,
     },
     Figure {

@@ -27,9 +27,10 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/server/src",
-        "connections failure journal kept_name key_locks last_run os refused text traffic < log memory \
+        "versioned < connections failure journal kept_name key_locks last_run os refused text traffic \
+         < log memory \
          < api children config document < outbound < tls < audit backup launcher reload_socket verdict < checks \
-         < acl enrolment < handlers joining prepared tags",
+         < acl enrolment < handlers joining prepared tags < agent < health rollouts",
     ),
     ("crates/http/src", "server < kv ui < consul native"),
     (
@@ -40,7 +41,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "crates/redis/src",
-        "budget counts errors inline key_count permission replies turns \
+        "budget < counts errors inline key_count permission replies turns \
          < abandonment arguments flushing ports requests workers \
          < pauses reading < ranking < shape < refusals < keys users < logins sorted \
          < identity rechecking texts < hub \
@@ -447,14 +448,14 @@ fn the_protocol_only_writes_metrics() {
     report("a change of a counter must not change the protocol", findings);
 }
 
-/// Only `server/routes.rs` asks for the right that a route needs.
+/// Only `request/routes.rs` asks for the right that a route needs.
 #[test]
 fn no_route_is_registered_without_its_need() {
     let signs = ["routing::", "Router::", ".route_service(", ".nest", ".fallback"];
     let registers = |source: &Source| signs.iter().any(|sign| source.text.contains(sign));
     let registering = sources("crates/http/src").into_iter().filter(registers);
     let paths = Vec::from_iter(registering.map(|source| source.path));
-    assert_eq!(paths, ["crates/http/src/server/routes.rs"]);
+    assert_eq!(paths, ["crates/http/src/server/request/routes.rs"]);
 }
 
 #[test]

@@ -55,6 +55,7 @@ spec:
             # Not the port of the seeds. Otherwise, agents that got the old addresses of voters
             # would count as seeds while DNS lags, and start a cluster without any keys.
             - --bind=[::]:7947
+            # If Node names exceed 128 bytes, use POD_NAME as in voters.yaml.
             - --name=$(NODE_NAME)
             - --tag=kubernetes.node=$(NODE_NAME)
           env:

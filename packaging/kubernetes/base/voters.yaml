@@ -32,6 +32,7 @@ spec:
               - matchExpressions:
                   - {key: kubernetes.io/arch, operator: In, values: [amd64, arm64]}
         # Two voters on one Node would make that Node necessary for a quorum.
+        # Remove this to try the manifests on fewer than three Nodes.
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
@@ -105,6 +106,8 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 3
           # There is no CPU limit, because a throttled agent answers probes late.
+          # Above 80 MiB of strong keys, request three times their size, plus 256 MiB for the store.
+          # store/voters.yaml overrides this request.
           resources:
             requests: {cpu: 100m, memory: 256Mi}
           securityContext:
@@ -127,6 +130,10 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
+          # Enough for 0.5 GiB in the store; enlarge backup/volume.yaml with it. Kubernetes refuses
+          # to change this in a running installation. There, patch the storage of each claim
+          # data-tidings-voter-N, which needs a StorageClass with allowVolumeExpansion. Then run
+          # `kubectl -n tidings delete --cascade=orphan statefulset/tidings-voter`, and apply again.
           requests: {storage: 2Gi}
 ---
 apiVersion: policy/v1

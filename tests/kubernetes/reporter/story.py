@@ -198,7 +198,7 @@ def restarted_reporters_clear_a_stale_condition_and_then_rest(cluster: Cluster) 
     wait_long("the reporters only watch", rests)
     writes = sum(cluster.log(voter).count(f"set {TYPE}") for voter in VOTERS)
     require(writes == 1, f"three reporters made one write, not {writes}")
-    removal = {"status": {"conditions": [{"type": TYPE, "$patch": "delete"}]}}  # as in the guide
+    removal = {"status": {"conditions": [{"type": TYPE, "$patch": "delete"}]}}  # as in the manifest
     cluster.api.call("PATCH", "/api/v1/nodes/node-2/status", removal)
     require(list(cluster.conditions("node-2")) == ["Ready"], "the condition can be removed")
 

@@ -21,7 +21,8 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tidings::Node;
-use tidings_http::{App, Setup};
+use tidings_http::{App, Guard};
+use tidings_server::agent::{AgentState, Setup};
 use tidings_server::config::flags::Agent;
 use tidings_server::config::{self, Loaded};
 use tidings_server::enrolment::Enrolled;
@@ -61,7 +62,7 @@ pub(crate) fn run(flags: &Agent) -> Result<(), Failure> {
     let log = log::start(loaded.settings.log_level, loaded.settings.log_format);
     loaded.create_default_data_dir()?;
     shared_heap.unwrap_or_else(|why| tracing::warn!("{why}"));
-    os::set_mmap_threshold();
+    os::set_heap_thresholds();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -136,7 +137,7 @@ async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(
         never = supervisor.report_enrolling() => match never {},
         () = signals.end() => return Ok(()),
     };
-    let setup = Setup::read(&loaded)?;
+    let (guard, setup) = (Guard::new(&loaded, &loaded.settings)?, Setup::read(&loaded)?);
     // These read the file of authorities, which would hold up the probes of a running node.
     let fingerprints = config::fingerprints::of_files(&loaded.settings);
     let doubts = loaded.doubts();
@@ -149,42 +150,44 @@ async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(
     let (reload_orders, reloads) = mpsc::channel(RELOADS_WAITING_MAX);
     systemd::reload::serve(reload_orders.clone())?;
     let about = ports.about(&loaded.settings);
-    let app = App::start(node.clone(), setup, about, reload_orders.clone()).await?;
-    app.checker.start(&app.registrar, ports.shares.probes);
-    app.restart.files.send_replace(fingerprints);
-    note_start(&app, flags, &loaded);
+    let agent = AgentState::start(node.clone(), setup, about, guard.file()).await?;
+    let http = App::new(Arc::clone(&agent), guard, reload_orders.clone());
+    agent.checker.start(&agent.registrar, ports.shares.probes);
+    agent.restart.files.send_replace(fingerprints);
+    note_start(&agent, flags, &loaded);
     if let Some(enrolled) = enrolled {
-        let registrar = Arc::clone(&app.registrar);
+        let registrar = Arc::clone(&agent.registrar);
         let reload = move || reloading::follow_issuer(reload_orders.clone());
-        tokio::spawn(enrolled.keep(node.clone(), registrar, Arc::clone(&app.enrolment), reload));
+        tokio::spawn(enrolled.keep(node.clone(), registrar, Arc::clone(&agent.enrolment), reload));
     }
-    joining.end_alarms_in(Arc::clone(&app.journal), node.clone());
+    joining.end_alarms_in(Arc::clone(&agent.journal), node.clone());
     let (routes, watches) = mpsc::channel(1);
     let mut handlers =
-        Handlers::new(node.clone(), Arc::clone(&app.registrar), ports.endpoint, routes);
+        Handlers::new(node.clone(), Arc::clone(&agent.registrar), ports.endpoint, routes);
     handlers.prepare(&loaded.settings.handlers)?;
     handlers.apply(&loaded.settings.handlers).await;
-    let parts = Parts { handlers, joining, gate: ports.gate.clone() };
-    ports.serve(&app, &loaded.settings, watches).await?;
+    let parts = Parts { http: Arc::clone(&http), handlers, joining, gate: ports.gate.clone() };
+    ports.serve(&http, &loaded.settings, watches).await?;
     tokio::spawn(supervisor.supervise(node.clone()));
-    tokio::spawn(app.tls.clone().follow_files());
+    tokio::spawn(agent.tls.clone().follow_files());
     warn_about(&loaded, &doubts, &node);
-    if let Err(failure) = app.tls.check_dates() {
+    if let Err(failure) = agent.tls.check_dates() {
         tracing::error!("{failure}");
     }
     let reloader = Reloader { flags: flags.clone(), loaded, parts, log: log.clone() };
-    let upkeep = Upkeep::start(reloader, Arc::clone(&app), reloads);
-    let departure = serve(&upkeep, &app, &mut signals).await.inspect_err(|_| app.audit.flush())?;
+    let upkeep = Upkeep::start(reloader, Arc::clone(&agent), reloads);
+    let departure =
+        serve(&upkeep, &agent, &mut signals).await.inspect_err(|_| agent.audit.flush())?;
     let handed_over = match departure {
         Some(departure) => hand_over(&node, departure, &mut signals).await,
         None => Ok(()),
     };
 
     let handlers = upkeep.stop().await.map(|parts| parts.handlers);
-    app.registrar.close().await;
+    agent.registrar.close().await;
     node.stop().await;
     drop(handlers);
-    app.audit.flush();
+    agent.audit.flush();
     tracing::info!("agent ended");
     handed_over
 }
@@ -192,7 +195,7 @@ async fn run_until_stopped(flags: &Agent, loaded: Loaded, log: &Log) -> Result<(
 /// Answers signals until the agent has to stop. `None` if its node has stopped already.
 async fn serve(
     upkeep: &Upkeep,
-    app: &App,
+    agent: &AgentState,
     signals: &mut Signals,
 ) -> Result<Option<Departure>, Failure> {
     loop {
@@ -210,11 +213,11 @@ async fn serve(
                     return Ok(Some(Departure::Leave));
                 }
             },
-            () = app.leaving.notified() => {
+            () = agent.leaving.notified() => {
                 tokio::time::sleep(LAST_ANSWER_WAIT).await;
                 return Ok(Some(Departure::Leave));
             }
-            reason = app.node.stopped() => match reason {
+            reason = agent.node.stopped() => match reason {
                 Some(reason) => return Err(Failure::Failed(format!("the node ended: {reason}"))),
                 None => return Ok(None),
             },
@@ -237,21 +240,21 @@ fn warn_about(loaded: &Loaded, doubts: &[String], node: &Node) {
 }
 
 /// Gives the verdict and `can-stop` what only the start knows.
-fn note_start(app: &App, flags: &Agent, loaded: &Loaded) {
+fn note_start(agent: &AgentState, flags: &Agent, loaded: &Loaded) {
     // Of several agents on one host, only that with the default port for HTTP needs the one for DNS.
     let settings = &loaded.settings;
     let is_main = settings.http.is_none_or(|addr| addr.port() == HTTP_PORT);
-    let lacks_dns = is_main && app.about.dns.is_none();
+    let lacks_dns = is_main && agent.about.dns.is_none();
 
-    app.restart.facts.send_modify(|facts| {
+    agent.restart.facts.send_modify(|facts| {
         facts.taken_dns = settings.dns.filter(|_| lacks_dns);
-        facts.lacks_gateway = settings.sites.bind.is_some() && app.node.pool().is_none();
+        facts.lacks_gateway = settings.sites.bind.is_some() && agent.node.pool().is_none();
     });
 
     let flags = flags.clone();
-    let node = app.node.clone();
+    let node = agent.node.clone();
     let data_dir = settings.data_dir.clone();
-    app.restart.check_with(move || starting::check(&flags, &node, data_dir.as_deref()));
+    agent.restart.check_with(move || starting::check(&flags, &node, data_dir.as_deref()));
 }
 
 async fn start(loaded: &Loaded, setup: &Setup) -> Result<(Node, Joining), Failure> {

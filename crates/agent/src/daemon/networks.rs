@@ -2,6 +2,7 @@
 
 use ipnet::IpNet;
 use tidings::errors::AllowListError;
+use tidings::errors::OR_FORCE;
 use tidings::{Member, Node, Status};
 use tidings_server::failure::Failure;
 
@@ -16,7 +17,7 @@ pub(super) async fn reload(networks: &[IpNet], node: &Node, force: bool) -> Resu
     if let Some(member) = live.filter(|it| it.id != node.id() && !force).find(is_excluded) {
         let (name, ip) = (&member.name, member.addr.ip());
         return Err(Failure::Misuse(format!(
-            "gossip_allow would isolate {name:?} at {ip}: add its network, or force the reload"
+            "gossip_allow would isolate {name:?} at {ip}: add its network{OR_FORCE}"
         )));
     }
     node.set_allowed_networks(networks).await.map_err(|error| match error {

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tidings_dns::Dns;
-use tidings_http::{AgentInfo, App};
+use tidings_http::App;
+use tidings_server::agent::AgentInfo;
 use tidings_server::config::{Loaded, Settings};
 use tidings_server::failure::{Failure, bind_reason};
 use tidings_server::handlers::Read;
@@ -62,33 +63,33 @@ impl Ports {
         settings: &Settings,
         watches: mpsc::Receiver<Read>,
     ) -> Result<(), Failure> {
-        let node = &app.node;
+        let (agent, node) = (&app.agent, &app.node);
         let http = self.http.plain_addr().map_or_else(|| "off".to_owned(), |it| it.to_string());
         let https = self.http.secure_addr().map(tracing::field::display);
         tidings_http::start(self.http, Arc::clone(app), self.shares.http, watches)
             .map_err(|error| Failure::Failed(format!("http {}: {error}", self.endpoint.addr)))?;
         if let Some(dns) = self.dns {
             tracing::info!(dns = %dns.addr(), "answering DNS queries");
-            let queries = Arc::clone(&app.queries);
-            let site = app.foreign_site.subscribe();
+            let queries = Arc::clone(&agent.queries);
+            let site = agent.foreign_site.subscribe();
             dns.start(
                 node.clone(),
-                app.acl.clone(),
+                agent.acl.clone(),
                 queries,
                 site,
-                &app.traffic.dns,
+                &agent.traffic.dns,
                 self.shares.dns,
             )
             .map_err(|error| Failure::Failed(format!("dns: {error}")))?;
         }
 
-        if let Some(acl) = app.acl.as_ref().filter(|acl| acl.follows()) {
+        if let Some(acl) = agent.acl.as_ref().filter(|acl| acl.follows()) {
             self.gate.follow(acl.in_force());
         }
         let setup = tidings_redis::Setup {
             gate: self.gate,
-            audit: app.audit.clone(),
-            traffic: app.traffic.redis.clone(),
+            audit: agent.audit.clone(),
+            traffic: agent.traffic.redis.clone(),
             mode: settings.redis_mode,
             files_max: self.shares.redis,
         };

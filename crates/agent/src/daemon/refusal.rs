@@ -2,6 +2,7 @@
 
 use tidings::StartError;
 use tidings::errors::{CommandError, DataDirFault};
+use tidings_proto::base::limited;
 use tidings_server::config::{Loaded, data_dir};
 use tidings_server::failure::{Failure, bind_reason};
 
@@ -36,7 +37,7 @@ fn remedy<'a>(error: &StartError, loaded: &Loaded, for_tags: Option<&'a str>) ->
         },
         StartError::Refused(
             CommandError::Tag { .. }
-            | CommandError::Full { what: "tags", .. }
+            | CommandError::Full { what: limited::TAGS, .. }
             | CommandError::FactsLength { .. }
             | CommandError::SignedFactsLength { .. },
         ) => for_tags,

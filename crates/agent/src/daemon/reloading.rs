@@ -7,6 +7,7 @@ use tidings::errors::CommandError;
 use tidings::keyring::Rekeyed;
 use tidings::{Config, Node};
 use tidings_http::{App, Guard, ReloadRequest};
+use tidings_server::agent::AgentState;
 use tidings_server::api::reload::Reloaded;
 use tidings_server::checks::{Defined, check_mirror_files, check_services};
 use tidings_server::config::flags::Agent;
@@ -23,6 +24,7 @@ use super::{networks, signatures};
 
 /// What a reload changes besides the node and the HTTP interface.
 pub(super) struct Parts {
+    pub(super) http: Arc<App>,
     pub(super) handlers: Handlers,
     pub(super) joining: Joining,
     pub(super) gate: tidings_redis::Gate,
@@ -39,15 +41,15 @@ pub(super) struct Reloader {
 impl Reloader {
     pub(super) async fn run(
         mut self: Box<Self>,
-        app: &Arc<App>,
+        agent: &Arc<AgentState>,
         force: bool,
     ) -> (Box<Reloader>, Result<Reloaded, Failure>) {
-        let app = Arc::clone(app);
+        let agent = Arc::clone(agent);
         let reloading = async move || {
             let Reloader { flags, loaded, parts, log } = &mut *self;
-            let result = reload(flags, loaded, &app, parts, log, force).await;
+            let result = reload(flags, loaded, &agent, parts, log, force).await;
             if result.is_ok() {
-                app.restart.files.send_replace(config::fingerprints::of_files(&loaded.settings));
+                agent.restart.files.send_replace(config::fingerprints::of_files(&loaded.settings));
             }
             (self, result)
         };
@@ -70,14 +72,14 @@ pub(super) async fn follow_issuer(orders: mpsc::Sender<ReloadRequest>) -> Result
 async fn reload(
     flags: &Agent,
     running: &mut Loaded,
-    app: &App,
+    agent: &AgentState,
     parts: &mut Parts,
     log: &Log,
     force: bool,
 ) -> Result<Reloaded, Failure> {
     let mut early = Reloaded::default();
-    let reloaded = match reload_security(flags, running, app, force, &mut early).await {
-        Ok(newer) => reload_settings(running, newer, app, parts, log).await,
+    let reloaded = match reload_security(flags, running, agent, force, &mut early).await {
+        Ok(newer) => reload_settings(running, newer, agent, parts, log).await,
         Err(failure) => Err(failure),
     };
     match reloaded {
@@ -97,7 +99,7 @@ async fn reload(
 async fn reload_security(
     flags: &Agent,
     running: &mut Loaded,
-    app: &App,
+    agent: &AgentState,
     force: bool,
     done: &mut Reloaded,
 ) -> Result<Loaded, Failure> {
@@ -106,21 +108,21 @@ async fn reload_security(
         .and_then(|newer| enrolment::derive_files(&newer.settings).map(|()| newer));
     let wanted = newer.as_ref().ok().map(|newer| &newer.settings.signatures);
     let signed =
-        signatures::reload(&mut settings.signatures, wanted, app, force, &mut done.changed).await;
+        signatures::reload(&mut settings.signatures, wanted, agent, force, &mut done.changed).await;
     let newer = newer?;
     signed?;
-    let rekeyed = reload_keyring(settings, &app.node, force).await?;
+    let rekeyed = reload_keyring(settings, &agent.node, force).await?;
     done.changed.extend(rekeyed.changed.then(|| "keyring".to_owned()));
     done.cut_off = rekeyed.cut_off;
-    if super::pool::reload(&settings.sites, &app.node, force).await? {
+    if super::pool::reload(&settings.sites, &agent.node, force).await? {
         done.changed.push("wan_keyring".to_owned());
     }
     if settings.gossip_allow != newer.settings.gossip_allow {
-        networks::reload(&newer.settings.gossip_allow, &app.node, force).await?;
+        networks::reload(&newer.settings.gossip_allow, &agent.node, force).await?;
         settings.gossip_allow.clone_from(&newer.settings.gossip_allow);
         done.changed.push("gossip_allow".to_owned());
     }
-    done.changed.extend(app.tls.reload(&newer.settings.tls)?.into_iter().map(str::to_owned));
+    done.changed.extend(agent.tls.reload(&newer.settings.tls)?.into_iter().map(str::to_owned));
     settings.tls.clone_from(&newer.settings.tls);
     Ok(newer)
 }
@@ -140,7 +142,7 @@ async fn reload_keyring(settings: &Settings, node: &Node, force: bool) -> Result
 async fn reload_settings(
     running: &mut Loaded,
     newer: Loaded,
-    app: &App,
+    agent: &AgentState,
     parts: &mut Parts,
     log: &Log,
 ) -> Result<Reloaded, Failure> {
@@ -152,7 +154,7 @@ async fn reload_settings(
     check_mirror_files(&newer.settings.mirror)?;
     parts.handlers.prepare(&newer.settings.handlers)?;
     let (mut changed, restart) = running.differing(&newer);
-    apply_settings(&running.settings, &newer.settings, app, &mut parts.joining).await.map_err(
+    apply_settings(&running.settings, &newer.settings, agent, &mut parts.joining).await.map_err(
         |error| match error {
             tidings::Error::Refused(CommandError::Setting(_) | CommandError::Tag { .. }) => {
                 Failure::Misuse(error.to_string())
@@ -161,23 +163,23 @@ async fn reload_settings(
         },
     )?;
     log.set_level(newer.settings.log_level);
-    app.about.set_profile(&newer.settings.profile);
-    if app.replace_guard(guard) && !changed.iter().any(|key| key == "http_tokens") {
+    agent.about.set_profile(&newer.settings.profile);
+    if parts.http.replace_guard(guard) && !changed.iter().any(|key| key == "http_tokens") {
         changed.push("http_tokens".to_owned()); // the same file with other tokens
     }
     if parts.gate.replace(logins) && !changed.iter().any(|key| key == "redis_users") {
         changed.push("redis_users".to_owned());
     }
-    if app.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
+    if agent.registrar.replace_files(services) && !changed.iter().any(|key| key == "services") {
         changed.push("services".to_owned()); // the same path with other services
     }
     // After the files, so that an instance which moves into one is never withdrawn.
-    app.registrar.mirror(&newer.settings.mirror);
-    changed.extend(app.enrolment.replace(issuing).then(|| "issuer_groups".to_owned()));
+    agent.registrar.mirror(&newer.settings.mirror);
+    changed.extend(agent.enrolment.replace(issuing).then(|| "issuer_groups".to_owned()));
     parts.handlers.apply(&newer.settings.handlers).await;
-    let mut warnings = app.registrar.file_warnings();
-    warnings.extend(app.registrar.hidden());
-    warnings.extend(signatures::warnings(&running.settings.signatures, &app.node).await);
+    let mut warnings = agent.registrar.file_warnings();
+    warnings.extend(agent.registrar.hidden());
+    warnings.extend(signatures::warnings(&running.settings.signatures, &agent.node).await);
     warnings.extend(newer.file_doubts().inspect(|doubt| tracing::warn!("{doubt}")));
     running.reload(newer);
     Ok(Reloaded { changed, restart, cut_off: Vec::new(), warnings })
@@ -187,10 +189,10 @@ async fn reload_settings(
 async fn apply_settings(
     old: &Settings,
     new: &Settings,
-    app: &App,
+    agent: &AgentState,
     joining: &mut Joining,
 ) -> Result<(), tidings::Error> {
-    let App { node, tags, .. } = app;
+    let AgentState { node, tags, .. } = agent;
     if !tags.follows(&new.tags).await {
         // The tag `zone` and the list of zones may change together: any zone will do meanwhile.
         let any = Config { zones: Zones::default(), ..old.gossip.clone() };
@@ -207,15 +209,15 @@ async fn apply_settings(
 }
 
 /// Says in the verdict, the log and the audit log what a reload came to.
-pub(super) fn note_reload(app: &App, result: &Result<Reloaded, Failure>) {
-    app.restart.facts.send_modify(|facts| {
+pub(super) fn note_reload(agent: &AgentState, result: &Result<Reloaded, Failure>) {
+    agent.restart.facts.send_modify(|facts| {
         facts.refusal = result.as_ref().err().map(ToString::to_string);
         if let Ok(reloaded) = result {
             facts.pending.clone_from(&reloaded.restart);
         }
     });
 
-    app.audit.reloaded(result.as_ref().ok().map(|it| &it.changed[..]));
+    agent.audit.reloaded(result.as_ref().ok().map(|it| &it.changed[..]));
     match result {
         Ok(Reloaded { changed, restart, .. }) => {
             for key in restart {
@@ -225,9 +227,6 @@ pub(super) fn note_reload(app: &App, result: &Result<Reloaded, Failure>) {
                 if changed.is_empty() { "nothing".to_owned() } else { changed.join(", ") };
             tracing::info!("reload done: changed {changed}");
         }
-        Err(Failure::Misuse(text) | Failure::Failed(text)) => {
-            tracing::error!("reload refused, {text}");
-        }
-        Err(Failure::PipeClosed) => {}
+        Err(failure) => tracing::error!("reload refused, {failure}"),
     }
 }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use tidings::Node;
 use tidings::signatures::read_certificate;
-use tidings_http::App;
 use tidings_proto::trust::certificate::Grant;
+use tidings_server::agent::AgentState;
 use tidings_server::api::signatures::Certificate;
 use tidings_server::config::signatures::SignatureSettings;
 use tidings_server::failure::Failure;
@@ -40,13 +40,13 @@ impl Renewal {
     pub(super) async fn look(
         &mut self,
         running: &mut SignatureSettings,
-        app: &Arc<App>,
+        agent: &Arc<AgentState>,
         expires_ms: u64,
     ) {
-        let app = Arc::clone(app);
+        let agent = Arc::clone(agent);
         let mut settings = running.clone();
         let (taken, settings) =
-            aside(async move || (take(&mut settings, &app, expires_ms).await, settings)).await;
+            aside(async move || (take(&mut settings, &agent, expires_ms).await, settings)).await;
         *running = settings;
 
         let Err(failure) = taken else {
@@ -63,12 +63,16 @@ impl Renewal {
     }
 }
 
-async fn take(running: &mut SignatureSettings, app: &App, expires_ms: u64) -> Result<(), Failure> {
+async fn take(
+    running: &mut SignatureSettings,
+    agent: &AgentState,
+    expires_ms: u64,
+) -> Result<(), Failure> {
     let Some(file) = running.certificate.clone() else { return Ok(()) };
     let found = read_certificate(&file).map_err(|error| Failure::Misuse(error.to_string()))?;
     if Certificate::of(&found).expires_ms > expires_ms {
         let same = running.clone();
-        signatures::reload(running, Some(&same), app, false, &mut Vec::new()).await?;
+        signatures::reload(running, Some(&same), agent, false, &mut Vec::new()).await?;
         tracing::info!("took the renewed certificate from {}", file.display());
     }
     Ok(())

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidings::Node;
+use tidings::errors::OR_FORCE;
 use tidings::signatures::{SigningError, read_certificate};
-use tidings_http::App;
 use tidings_proto::trust::PublicKey;
 use tidings_proto::trust::verifier::Verifier;
+use tidings_server::agent::AgentState;
 use tidings_server::checks::check_services;
 use tidings_server::config::signatures::SignatureSettings;
 use tidings_server::failure::Failure;
@@ -17,28 +18,28 @@ use tidings_server::failure::Failure;
 pub(super) async fn reload(
     running: &mut SignatureSettings,
     newer: Option<&SignatureSettings>,
-    app: &App,
+    agent: &AgentState,
     force: bool,
     changed: &mut Vec<String>,
 ) -> Result<(), Failure> {
     let usable = newer.filter(|newer| newer.is_on() == running.is_on());
     let enrolment = running.enrolment.clone();
     let wanted = SignatureSettings { enrolment, ..usable.unwrap_or(running).clone() };
-    let before = InUse::of(&app.node, running).await?;
+    let before = InUse::of(&agent.node, running).await?;
     let applied = match newer {
-        Some(_) => apply(&wanted, app, force).await,
+        Some(_) => apply(&wanted, agent, force).await,
         None => Ok(()),
     };
     let revoked = match wanted.signing().filter(|_| newer.is_none() || applied.is_err()) {
-        Some(signing) => app.node.reload_revocations(&signing).await.map_err(failure),
+        Some(signing) => agent.node.reload_revocations(&signing).await.map_err(failure),
         None => Ok(()),
     };
     if applied.is_ok() {
         *running = wanted;
     }
-    let differences = before.differences(&InUse::of(&app.node, running).await?);
+    let differences = before.differences(&InUse::of(&agent.node, running).await?);
     if differences.iter().any(|key| key == "signatures" || key == "certificate") {
-        app.registrar.publish_again();
+        agent.registrar.publish_again();
     }
     changed.extend(differences);
     match (applied, revoked) {
@@ -64,18 +65,18 @@ pub(super) async fn warnings(settings: &SignatureSettings, node: &Node) -> Vec<S
     warnings
 }
 
-async fn apply(wanted: &SignatureSettings, app: &App, force: bool) -> Result<(), Failure> {
+async fn apply(wanted: &SignatureSettings, agent: &AgentState, force: bool) -> Result<(), Failure> {
     let Some(signing) = wanted.signing() else { return Ok(()) };
     if !force {
-        let mut offered = app.registrar.services();
-        offered.retain(|service| app.node.services().may_offer(service).is_ok());
+        let mut offered = agent.registrar.services();
+        offered.retain(|service| agent.node.services().may_offer(service).is_ok());
         if let Some(file) = &wanted.certificate {
             read_certificate(file).map_err(|error| failure(error.into()))?;
         }
         check_services(wanted, &offered)
-            .map_err(|hidden| Failure::Misuse(format!("{hidden}, or force the reload")))?;
+            .map_err(|hidden| Failure::Misuse(format!("{hidden}{OR_FORCE}")))?;
     }
-    app.node.reload_signatures(&signing, force).await.map_err(failure)
+    agent.node.reload_signatures(&signing, force).await.map_err(failure)
 }
 
 fn failure(error: SigningError) -> Failure {

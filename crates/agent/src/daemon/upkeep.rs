@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tidings_http::{App, ReloadRequest};
+use tidings_http::ReloadRequest;
+use tidings_server::agent::AgentState;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
@@ -31,13 +32,13 @@ const STUCK_AFTER: Duration = Duration::from_secs(10);
 impl Upkeep {
     pub(super) fn start(
         reloader: Reloader,
-        app: Arc<App>,
+        agent: Arc<AgentState>,
         requests: mpsc::Receiver<ReloadRequest>,
     ) -> Upkeep {
         let leaves_on_terminate = reloader.loaded.settings.leave_on_terminate.into();
         let shared =
             Arc::new(Shared { hangup: Notify::new(), stop: Notify::new(), leaves_on_terminate });
-        let task = tokio::spawn(run(Box::new(reloader), app, requests, Arc::clone(&shared)));
+        let task = tokio::spawn(run(Box::new(reloader), agent, requests, Arc::clone(&shared)));
         Upkeep { shared, task }
     }
 
@@ -62,7 +63,7 @@ impl Upkeep {
 
 async fn run(
     mut reloader: Box<Reloader>,
-    app: Arc<App>,
+    agent: Arc<AgentState>,
     mut requests: mpsc::Receiver<ReloadRequest>,
     shared: Arc<Shared>,
 ) -> Parts {
@@ -74,20 +75,20 @@ async fn run(
             () = shared.stop.notified() => return reloader.parts,
             () = shared.hangup.notified() => {}
             Some(asked) = requests.recv() => request = Some(asked),
-            expires_ms = renewal::due(&app.node) => {
+            expires_ms = renewal::due(&agent.node) => {
                 let signatures = &mut reloader.loaded.settings.signatures;
-                watched(&app, renewal.look(signatures, &app, expires_ms)).await;
+                watched(&agent, renewal.look(signatures, &agent, expires_ms)).await;
                 continue;
             }
         }
 
         let force = request.as_ref().is_some_and(|request| request.force);
         let result;
-        (reloader, result) = watched(&app, reloader.run(&app, force)).await;
+        (reloader, result) = watched(&agent, reloader.run(&agent, force)).await;
 
         let leaves = reloader.loaded.settings.leave_on_terminate;
         shared.leaves_on_terminate.store(leaves, Ordering::Relaxed);
-        note_reload(&app, &result);
+        note_reload(&agent, &result);
         if let Some(request) = request {
             let _ = request.answer.send(result); // who asked may have gone
         }
@@ -95,14 +96,14 @@ async fn run(
 }
 
 /// Waits for work that reads files, and tells the verdict while it hangs.
-async fn watched<T>(app: &App, work: impl Future<Output = T>) -> T {
+async fn watched<T>(agent: &AgentState, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     if let Ok(done) = tokio::time::timeout(STUCK_AFTER, &mut work).await {
         return done;
     }
 
-    app.restart.facts.send_modify(|facts| facts.is_reload_stuck = true);
+    agent.restart.facts.send_modify(|facts| facts.is_reload_stuck = true);
     let done = work.await;
-    app.restart.facts.send_modify(|facts| facts.is_reload_stuck = false);
+    agent.restart.facts.send_modify(|facts| facts.is_reload_stuck = false);
     done
 }

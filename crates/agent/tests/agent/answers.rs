@@ -20,6 +20,7 @@ fn served(answers: &BTreeMap<String, Value>, command: &str) -> Output {
     let addr = listener.local_addr().unwrap().to_string();
     std::thread::scope(|scope| {
         scope.spawn(|| {
+            let mut has_streamed = false;
             for stream in listener.incoming() {
                 let mut stream = BufReader::new(stream.unwrap());
                 let lines = (&mut stream).lines().map(Result::unwrap);
@@ -27,6 +28,12 @@ fn served(answers: &BTreeMap<String, Value>, command: &str) -> Output {
                 let Some(first) = head.first() else { return };
                 let route = first.split(['?', ' ']).take(2).collect::<Vec<_>>().join(" ");
                 let (status, body) = match answers.get(&route) {
+                    // A watching command would reconnect for good.
+                    _ if route.ends_with("/watch")
+                        && std::mem::replace(&mut has_streamed, true) =>
+                    {
+                        (400, String::new())
+                    }
                     Some(Value::Array(lines)) if route.ends_with("/watch") => {
                         (200, lines.iter().map(|line| format!("data: {line}\n\n")).collect())
                     }

@@ -248,7 +248,8 @@ fn an_isolated_agent_saves_what_it_has_but_fails_and_displaces_no_whole_backup()
         String::from_utf8(output.stderr).unwrap()
     };
     for line in ["backup all --keep 1", "backup all --keep 1", "backup one", "kv backup file"] {
-        assert!(errors(line, 1).contains("is saved but incomplete"), "{line}");
+        let said = errors(line, 1);
+        assert!(said.contains("is saved but incomplete"), "{line}: {said}");
     }
     assert_eq!(backups(), 2);
 

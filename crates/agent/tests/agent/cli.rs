@@ -1,7 +1,6 @@
 //! Tests the output and the exit status of the commands.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
 use std::process::{Output, Stdio};
 
 use serde_json::{Value, json};
@@ -15,11 +14,6 @@ fn at(agent: &Agent, args: &[&str]) -> Output {
 fn good(output: Output) -> Vec<u8> {
     assert!(output.status.success(), "{output:?}");
     output.stdout
-}
-
-fn documentation(page: &str) -> String {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    std::fs::read_to_string(docs.join(page)).unwrap()
 }
 
 #[test]
@@ -91,7 +85,7 @@ fn monitor_follows_events_and_exits_cleanly_when_its_pipe_closes() {
 }
 
 #[test]
-fn monitor_names_the_same_kinds_in_its_help_its_error_and_its_documentation() {
+fn monitor_names_the_same_kinds_in_its_help_and_its_error() {
     let agent = Agent::start("a", &[]);
     let refused = one_line_failure(&at(&agent, &["monitor", "--types", "nonsense"]), 2);
     let kinds = refused.rsplit(' ').next().expect("a list").to_owned();
@@ -99,12 +93,10 @@ fn monitor_names_the_same_kinds_in_its_help_its_error_and_its_documentation() {
     let help = String::from_utf8(good(run(&["monitor", "--help"]))).unwrap();
     let help: Vec<&str> = help.split_whitespace().collect();
     assert!(help.join(" ").contains(&kinds.replace(',', ", ")), "{help:?}");
-    let page = documentation("reference/commands.md");
-    assert!(page.contains(&format!("`monitor [--types {kinds}]`")), "{kinds}");
 }
 
 #[test]
-fn alarms_have_one_name_in_the_log_in_status_and_in_the_documentation() {
+fn alarms_have_one_name_in_the_log_and_in_status() {
     let holder = Agent::start("same", &[]);
     let _second = Agent::start("same", &["--join", &holder.gossip]);
     let line = crate::support::eventually("the log tells of two nodes with one name", || {
@@ -115,11 +107,6 @@ fn alarms_have_one_name_in_the_log_in_status_and_in_the_documentation() {
         status["alarms"].as_array()?.iter().find(|it| it["alarm"] == "name_conflict").cloned()
     });
     assert!(line.ends_with(alarm["text"].as_str().unwrap()), "{line}: {alarm}");
-    let page = documentation("reference/alarms.md");
-    for name in tidings_proto::io::Alarm::NAMES {
-        let row = |line: &str| line.starts_with("| `") && line.contains(&format!("`{name}`"));
-        assert!(page.lines().any(row), "{name} has no row");
-    }
 }
 
 #[test]

@@ -100,11 +100,11 @@ fn a_full_disk_is_reported_and_writes_are_refused_until_there_is_room() {
     eventually("the peer sees it", || peer.sees("a", "alive").then_some(()));
     let id = agent.get("/v1/tidings/status").json()["id"].clone();
 
-    disk.fill();
     let value = vec![b'x'; 200_000];
-    let mut taken = Vec::new();
-    let (key, refused) = (0..40)
-        .find_map(|number| {
+    let (mut taken, mut numbers) = (Vec::new(), 0..);
+    let (key, refused) = eventually("a write is the first to meet the full disk", || {
+        disk.fill();
+        let refusal = numbers.by_ref().take(40).find_map(|number| {
             let key = format!("/v1/kv/full/{number}");
             let answer = agent.put(&key, &value);
             if answer.status == 200 {
@@ -112,8 +112,16 @@ fn a_full_disk_is_reported_and_writes_are_refused_until_there_is_room() {
                 return None;
             }
             Some((key, answer))
-        })
-        .expect("a full disk refuses a write");
+        });
+        let (key, refused) = refusal.expect("a full disk refuses a write");
+        // A commit of the agent's own has failed before, so this write has not even begun.
+        if refused.text() == "the data directory does not accept writes" {
+            disk.free();
+            agent.wait_until_ready();
+            return None;
+        }
+        Some((key, refused))
+    });
     assert_eq!(refused.status, 503, "{}", refused.text());
     let failure = refused.text();
     assert!(

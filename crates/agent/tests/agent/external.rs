@@ -39,6 +39,17 @@ fn why_says_how_to_have_a_check_run() {
 }
 
 #[test]
+fn why_explains_an_external_node() {
+    let agent = Agent::start("a", &[]);
+    put(&agent, "catalog/register", &database());
+    assert_eq!(
+        command(&agent, &["why", "db-host"]),
+        "Db-Host is an external node at db.test, without an agent\n\
+         check power is warning\nservice db (db-1) is warning\n"
+    );
+}
+
+#[test]
 fn validate_warns_that_nobody_can_override_tags() {
     let dir = tempfile::tempdir().unwrap();
     for (value, warns) in [(true, true), (false, false)] {

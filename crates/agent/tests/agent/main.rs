@@ -67,6 +67,7 @@ mod plan;
 mod queries;
 mod receipts;
 mod redis;
+mod reference;
 mod registration;
 mod releases;
 #[cfg(target_os = "linux")]

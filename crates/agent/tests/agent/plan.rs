@@ -186,10 +186,10 @@ fn agents_get_no_wait_but_a_receipt_after_which_no_read_is_stale() {
     }
 }
 
-/// docs/operating/simulator.md: each row of its tables, as printed.
+/// bench/experiments/plan.md: each row of its tables, as printed.
 #[test]
 fn the_documented_tables_match_the_output() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating/simulator.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../bench/experiments/plan.md");
     let page = std::fs::read_to_string(page).unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
     let mut held = 0;

@@ -27,8 +27,8 @@ fn unwrapped(text: &str) -> String {
 }
 
 #[test]
-fn a_question_prints_the_text_of_the_manual_and_its_checks_on_request() {
-    let page = include_str!("../../../../docs/concepts/questions.md");
+fn a_question_prints_the_text_of_its_page_and_its_checks_on_request() {
+    let page = include_str!("../../../../bench/experiments/twenty-questions.md");
     let (_, section) = page.split_once("\n## 20. ").expect("the last question");
     let (section, _) = section.split_once("```").expect("its command");
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use hyper::body::Bytes;
 use hyper::{Method, StatusCode};
 use serde_json::{Value, json};
+use tidings_proto::base::searched::ACLS_OFF;
 use tidings_server::acl::{ANONYMOUS, MANAGEMENT_POLICY};
 use tidings_server::failure::{Failure, print_error};
 
@@ -61,8 +62,7 @@ impl Import<'_> {
     async fn copy_acls(&mut self) -> Result<usize, Failure> {
         // The status alone could also come from a proxy that wants a password.
         let answer = get(self.consul, "/v1/acl/policies").await?;
-        if answer.status == StatusCode::UNAUTHORIZED
-            && answer.body.starts_with(b"ACL support disabled")
+        if answer.status == StatusCode::UNAUTHORIZED && answer.body.starts_with(ACLS_OFF.as_bytes())
         {
             return print_line("ACLs: Consul has none").map(|()| 0);
         }

@@ -31,7 +31,7 @@ impl Client {
         let is_denial =
             |text: &str| self.was_denied.load(Ordering::Relaxed) && !text.contains("_TOKEN");
         match failure {
-            Failure::Failed(text) if is_denial(&text) => {
+            Failure::Failed(text) | Failure::Refused(_, text) if is_denial(&text) => {
                 Failure::Failed(format!("{text}; {}", self.advice()))
             }
             other => other,

@@ -15,10 +15,10 @@ use tidings_server::failure::{Failure, print_error};
 use tidings_server::text;
 
 use super::{Names, ROUTE, operate, screen};
-use crate::client::{Answer, Client, refused, segment};
+use crate::client::{Answer, Client, segment};
 use crate::flags::Json;
 use crate::input::{agree, read_json};
-use crate::output::{confirm, counted, plain, print, print_json, print_line};
+use crate::output::{confirm, counted, print, print_json, print_line};
 use crate::progress::Progress;
 use crate::running::block_on;
 
@@ -212,7 +212,7 @@ fn download(agent: &Client, path: &str) -> Result<Answer, Failure> {
     let answer = block_on(Progress::new().during("copying the state", request))?;
     match answer.status.is_success() {
         true => Ok(answer),
-        false => Err(refused(answer.status, plain(String::from_utf8_lossy(&answer.body).trim()))),
+        false => Err(answer.refusal()),
     }
 }
 

@@ -84,7 +84,7 @@ fn demonstrate(
             }),
             () = ended() => Err(Failure::Failed("demo: interrupted".to_owned())),
         };
-        if matches!(result, Err(Failure::Failed(_))) {
+        if matches!(result, Err(Failure::Failed(_) | Failure::Refused(..))) {
             cluster.print_logs();
         }
         result?;

@@ -17,6 +17,7 @@ use hyper::{Method, StatusCode};
 use tidings::session::Session;
 use tidings_proto::limits::KEY_BYTES_MAX;
 use tidings_server::api::kv::OperationRequest;
+use tidings_server::failure::ErrorCode;
 use tidings_server::failure::{Failure, print_error};
 use tidings_server::text;
 use tidings_settings::duration;
@@ -25,13 +26,18 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::lists::Search;
 use self::space::Space;
 use super::backup;
-use super::client::{Client, refused};
+use super::client::Client;
 use super::flags::{Json, Site, SiteToRead, how_many, read_value, timeout, word};
 use super::output::{confirm, print_json, shown, to_json};
 use super::running::{block_on, follow};
 use super::value::print_value;
 
 #[derive(Subcommand, Debug)]
+#[command(after_help = "\
+    Keys under a strong prefix go to the Raft log. For them, --ttl, --receipt, `lease` and \
+    `update` are refused, and `watch` may skip a value that is replaced at once.\n\n\
+    With --dc, a command acts in another site, and refuses --keyspace, --ttl, --receipt, \
+    --session and --gossip-only.")]
 pub(crate) enum Kv {
     /// Print the value of a key.
     #[command(group = not_with_dc(&["keyspace", "gossip_only", "session"]))]
@@ -262,9 +268,8 @@ pub(crate) fn run(agent: &Client, command: Kv) -> Result<(), Failure> {
 pub(crate) fn trace(agent: &Client, flags: &super::receipt::Trace) -> Result<(), Failure> {
     let key = flags.key.as_bytes();
     match super::receipt::trace(agent, flags) {
-        Err(Failure::Failed(text))
-            if text.contains("no such key")
-                && block_on(Space::ask(agent, &flags.keyspace))?.is_strong(key) =>
+        Err(Failure::Refused(ErrorCode::UnknownKey, _))
+            if block_on(Space::ask(agent, &flags.keyspace))?.is_strong(key) =>
         {
             Err(Failure::Failed(format!(
                 "key {}: strong keys have no trace, because they are in the Raft log; \
@@ -272,12 +277,10 @@ pub(crate) fn trace(agent: &Client, flags: &super::receipt::Trace) -> Result<(),
                 shown(key)
             )))
         }
-        Err(Failure::Failed(text)) if text.contains("no such key") => {
-            Err(Failure::Failed(format!(
-                "{text}, and this agent remembers no delete of it; \
+        Err(Failure::Refused(ErrorCode::UnknownKey, text)) => Err(Failure::Failed(format!(
+            "{text}, and this agent remembers no delete of it; \
              if it has restarted or was away, ask another agent"
-            )))
-        }
+        ))),
         traced => traced,
     }
 }
@@ -450,9 +453,7 @@ fn fetch(space: &Space, key: &OsStr, json: bool) -> Result<(), Failure> {
         StatusCode::NOT_FOUND if answer.body.is_empty() => {
             Err(Failure::Failed(format!("key {}: not found", shown(key.as_bytes()))))
         }
-        status if !status.is_success() => {
-            Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned()))
-        }
+        status if !status.is_success() => Err(answer.refusal()),
         _ if json => print_json(&answer.body),
         _ => print_value(&answer.body),
     }
@@ -511,7 +512,9 @@ async fn hold(
             Err(failure) => Err(failure),
         };
         match renewed {
-            Err(Failure::Failed(text)) => print_note(&format!("not renewed: {text}")),
+            Err(Failure::Failed(text) | Failure::Refused(_, text)) => {
+                print_note(&format!("not renewed: {text}"));
+            }
             renewed => renewed.map(|_| ())?,
         }
     }
@@ -527,7 +530,7 @@ async fn is_replaced(agent: &Client, url: &str, own: &[u8]) -> Result<bool, Fail
     match answer.status {
         StatusCode::OK => Ok(answer.body != own),
         StatusCode::NOT_FOUND => Ok(false),
-        status => Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
+        _ => Err(answer.refusal()),
     }
 }
 

@@ -12,7 +12,7 @@ use tidings_proto::base::policy::DEFAULT_KEYSPACE;
 use tidings_server::config::strong::ALL_KEYS;
 use tidings_server::failure::{Failure, print_error};
 
-use crate::client::{Answer, Client, refused, segment, segment_of_bytes};
+use crate::client::{Answer, Client, segment, segment_of_bytes};
 use crate::input::read_json;
 use crate::output::{shown, to_json, warn};
 
@@ -151,7 +151,7 @@ pub(super) fn list_in(answer: Answer) -> Result<Bytes, Failure> {
     match answer.status {
         StatusCode::NOT_FOUND if answer.body.is_empty() => Ok(Bytes::from_static(b"[]")),
         status if status.is_success() => Ok(answer.body),
-        status => Err(refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
+        _ => Err(answer.refusal()),
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use super::lists::{self, Search};
 use super::space::{Space, list_in, strong_path};
-use crate::client::Client;
+use crate::client::{Client, Known, Update, segment, segment_of_bytes};
 use crate::input::read_json;
 use crate::output::{print_json, print_line, shown, to_json};
 
@@ -38,16 +38,23 @@ pub(super) async fn watch(
     if space.agent.has_site() {
         return space.agent.while_alive(watch_site(&space, prefix, json, initial)).await;
     }
-    let mut events = space.agent.events("/v1/tidings/watch?types=key").await?;
+    let (keyspace, escaped) = (segment(&space.name), segment_of_bytes(prefix.as_bytes()));
+    let query = match space.is_strong(prefix.as_bytes()) {
+        // The stream has no strong keys, and only shows whether the agent is there.
+        true => "types=cut".to_owned(),
+        false => format!("types=key&synced&keyspace={keyspace}&prefix={escaped}"),
+    };
+    let (mut events, mut known) = (space.agent.watch(&query).await?, Known::default());
     let mut strong = StrongKeys::start(&space, prefix.as_bytes(), json).await;
     if initial {
-        events.next().await?; // the snapshot of the members shows that the watch has begun
+        // The snapshot of the members shows that the watch has begun.
+        known.take(read_json(&events.next().await?)?);
         lists::keys(&space, prefix, &Search::default(), json, true).await?;
     }
     let mut look = Box::pin(look_again(space.clone()));
     loop {
         tokio::select! {
-            line = events.next() => print_event(&space, prefix.as_bytes(), &line?, json)?,
+            line = events.next() => print_event(&space, prefix.as_bytes(), &mut known, &line?, json)?,
             Some(Ok(read)) = strong.queries.join_next() => strong.take(read)?,
             found = &mut look, if space.name == DEFAULT_KEYSPACE => {
                 space = found;
@@ -81,17 +88,31 @@ async fn watch_site(
     Ok(())
 }
 
-fn print_event(space: &Space, prefix: &[u8], line: &[u8], json: bool) -> Result<(), Failure> {
-    match read_json::<Line>(line)?.record {
-        Record::Key { keyspace, key, value, .. } => match key.into_bytes() {
-            key if keyspace != space.name || !key.starts_with(prefix) || space.is_strong(&key) => {}
-            _ if json => print_json(line)?,
-            key => print_change(&key, value)?,
-        },
-        Record::Lagged { .. } => print_error("some changes were lost: list the keys again"),
-        _ => {}
+fn print_event(
+    space: &Space,
+    prefix: &[u8],
+    known: &mut Known,
+    text: &[u8],
+    json: bool,
+) -> Result<(), Failure> {
+    let is_watched = |key: &Vec<u8>| key.starts_with(prefix) && !space.is_strong(key);
+    let line: Line = read_json(text)?;
+    // An agent of 0.9 sends all keys.
+    if matches!(&line.record, Record::Key { keyspace, .. } if *keyspace != space.name) {
+        return Ok(());
     }
-    Ok(())
+    match known.take(line) {
+        Update::Changed(key, _) if json && is_watched(&key) => print_json(text),
+        Update::Changed(key, value) if is_watched(&key) => print_change(&key, value),
+        Update::Changed(..) | Update::Nothing => Ok(()),
+        Update::Gone(keys) => keys.into_iter().filter(is_watched).try_for_each(|key| {
+            if !json {
+                return print_change(&key, None);
+            }
+            let (keyspace, key, at_ms) = (&*space.name, Key::of(&key), os::unix_ms());
+            print_json(&to_json(&Change { keyspace, key, value: None, index: None, at_ms })?)
+        }),
+    }
 }
 
 fn print_change(key: &[u8], value: Option<String>) -> Result<(), Failure> {
@@ -124,7 +145,7 @@ struct Listing {
     entries: BTreeMap<Vec<u8>, Entry>,
 }
 
-/// Like the agent's line for a key on gossip, with an index instead of an author.
+/// Like the agent's line for a key on gossip, without an author. A strong key has an index.
 #[derive(Serialize)]
 #[serde(tag = "type", rename = "key")]
 struct Change<'a> {
@@ -132,7 +153,8 @@ struct Change<'a> {
     #[serde(flatten)]
     key: Key,
     value: Option<String>,
-    index: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<u64>,
     at_ms: u64,
 }
 
@@ -199,7 +221,7 @@ impl StrongKeys {
             return print_change(key, value);
         }
         let (keyspace, key, at_ms) = (DEFAULT_KEYSPACE, Key::of(key), os::unix_ms());
-        print_json(&to_json(&Change { keyspace, key, value, index, at_ms })?)
+        print_json(&to_json(&Change { keyspace, key, value, index: Some(index), at_ms })?)
     }
 }
 

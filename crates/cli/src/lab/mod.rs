@@ -1,4 +1,4 @@
-//! The commands of the feature `lab`: they simulate, calculate and advise.
+//! The commands that simulate, calculate and advise.
 
 pub(super) mod advise;
 pub(super) mod plan;

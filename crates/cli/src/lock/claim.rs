@@ -4,7 +4,6 @@
 //! was sent. So nobody else gets the lock within one lock delay of that moment. The delay is longer
 //! than the time for which a read is trusted and the grace of the command together.
 
-use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tidings_server::api::status::Status;
-use tidings_server::failure::print_error;
+use tidings_server::failure::{ErrorCode, print_error};
 use tidings_settings::duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -75,17 +74,20 @@ impl Claim {
     /// Waits for the lock. After `limit`, it fails with the last passing trouble.
     pub(super) async fn acquire(&mut self, limit: Option<Duration>) -> Result<Held, Trouble> {
         let deadline = limit.and_then(|limit| Instant::now().checked_add(limit));
-        let mut said = String::new();
+        let (mut said, mut delay) = (String::new(), None);
         loop {
-            let (obstacle, index) = match self.try_acquire().await {
+            let attempt = self.try_acquire().await;
+            delay.take_if(|_| !matches!(attempt, Ok(Attempt::Delayed)));
+            let (obstacle, index) = match attempt {
                 Ok(Attempt::Held(held)) => return Ok(held),
                 Ok(Attempt::Taken { holder, index }) => {
                     (format!("{:?} is held by {holder}", self.key), Some(index))
                 }
-                Ok(Attempt::Delayed) if self.is_withheld(&said).await => {
-                    (WITHHELD.to_owned(), None)
-                }
-                Ok(Attempt::Delayed) => (format!("{:?} is in its lock delay", self.key), None),
+                // The status asks all voters, so once for each delay is enough.
+                Ok(Attempt::Delayed) => match &delay {
+                    Some(known) => (String::clone(known), None),
+                    None => (delay.insert(self.describe_delay().await).clone(), None),
+                },
                 Err(Trouble::Passing(text)) => (text, None),
                 Err(lasting) => return Err(lasting),
             };
@@ -122,7 +124,7 @@ impl Claim {
         }
     }
 
-    pub(super) async fn renew_forever(&self) -> Infallible {
+    pub(super) async fn renew_forever(&self) -> ! {
         loop {
             // The next renewal makes up for a failed one, and `watch` sees the end of the session.
             let _ = self.renew().await;
@@ -177,15 +179,14 @@ impl Claim {
         Err(Trouble::Passing("the key keeps changing".to_owned()))
     }
 
-    /// Whether a delay is that of a recovery. The status asks all voters, so once is enough.
-    async fn is_withheld(&self, said: &str) -> bool {
-        if said == WITHHELD || said.ends_with("lock delay") {
-            return said == WITHHELD;
-        }
+    async fn describe_delay(&self) -> String {
         let answer = self.ask(Method::GET, "/v1/tidings/consensus?brief", None, Duration::ZERO);
         let status =
             answer.await.ok().and_then(|it| serde_json::from_slice::<Value>(&it.body).ok());
-        status.is_some_and(|status| status["withholds_locks"] == true)
+        match status.is_some_and(|status| status["withholds_locks"] == true) {
+            true => WITHHELD.to_owned(),
+            false => format!("{:?} is in its lock delay", self.key),
+        }
     }
 
     async fn try_release(&self) -> Result<(), Trouble> {
@@ -333,10 +334,8 @@ fn accepted(answer: Answer) -> Result<Bytes, Trouble> {
     if answer.status.is_success() {
         return Ok(answer.body);
     }
-    let text = plain(String::from_utf8_lossy(&answer.body).trim());
-    let text = if text.is_empty() { answer.status.to_string() } else { text };
-    // Consul's clients need 500 for these two, so only their text differs from other errors.
-    let election = text.starts_with("no quorum") || text.starts_with("outcome unknown");
+    let text = answer.refusal().to_string();
+    let election = matches!(answer.code(), Some(ErrorCode::NoQuorum | ErrorCode::OutcomeUnknown));
     let busy = [StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE];
     match election || busy.contains(&answer.status) {
         true => Err(Trouble::Passing(text)),

@@ -287,7 +287,7 @@ async fn sites(agent: &Client, expected: usize) -> Result<String, Failure> {
 
 /// Prints the verdict in any case, and fails unless the cluster itself is well.
 async fn report(agent: &Client, timeout: Duration, output: Output) -> Result<(), Failure> {
-    let (lines, verdict) = match until("a good verdict", timeout, || works(agent)).await {
+    let (lines, verdict) = match until("a good health status", timeout, || works(agent)).await {
         Ok(found) => found,
         Err(failure) => {
             return match output.verdict(get::<Verdict>(agent, VERDICT).await?.widest()) {

@@ -58,7 +58,8 @@ impl Followup {
         match self {
             Followup::MoveData => format!(
                 "then: a restart would leave {hosts} without data. Stop one at a time, move its \
-                 old data_dir to the new one, and start it"
+                 old data_dir to the new one, and start it. On a voter, first create the empty \
+                 file consensus.moved there, or it takes its Raft log for a copy"
             ),
             Followup::OpenPrefix(prefix) => format!(
                 "then: before any restart, run `tidings consensus prefix add {} --import`, which \

@@ -16,7 +16,7 @@ use tidings_server::failure::{Failure, print_error};
 use tidings_store::io::Error;
 use tidings_store::slot::Position;
 
-use super::{number, refusal};
+use super::number;
 use crate::client::{Answer, Client};
 use crate::input::read_json;
 use crate::output::{counted, output_failure, plain, print_line};
@@ -194,12 +194,14 @@ fn send(agent: &Client, method: &Method, path: &str, body: &Bytes) -> Result<Ans
     let (agent, mut pauses) = (agent.with_extra_timeout(Some(PART_WAIT)), PAUSES.into_iter());
     loop {
         let answer = block_on(agent.answer(method.clone(), path, body.clone()));
-        let answer = answer
-            .map_err(|failure| Stop { may_pass: matches!(failure, Failure::Failed(_)), failure })?;
+        let answer = answer.map_err(|failure| Stop {
+            may_pass: matches!(failure, Failure::Failed(_) | Failure::Refused(..)),
+            failure,
+        })?;
         if answer.status.is_success() {
             return Ok(answer);
         }
-        let failure = refusal(&answer);
+        let failure = answer.refusal();
         let may_pass = answer.status == StatusCode::TOO_MANY_REQUESTS
             || answer.status.is_server_error() && failure.to_string() != Error::NoRing.to_string();
         match pauses.next().filter(|_| may_pass) {

@@ -16,7 +16,7 @@ use tidings_server::failure::Failure;
 use tidings_store::record::Value;
 use tidings_store::slot::Position;
 
-use super::{Database, number, refusal};
+use super::{Database, number};
 use crate::client::Client;
 use crate::output::{print, shown};
 use crate::progress::Progress;
@@ -72,7 +72,7 @@ fn part(agent: &Client, from: u64) -> Result<(Vec<Item>, Option<u64>), Failure> 
     let path = format!("/v1/tidings/store-backup?from={from}");
     let answer = block_on(agent.answer(Method::GET, &path, Bytes::new()))?;
     if !answer.status.is_success() {
-        return Err(refusal(&answer));
+        return Err(answer.refusal());
     }
     let mut reader = Reader::new(&answer.body[..]).map_err(|error| agent.failed(&error))?;
     let mut items = Vec::new();

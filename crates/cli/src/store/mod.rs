@@ -18,10 +18,10 @@ use tidings_server::api::store::{ACKS, EPOCH, HINTS, KIND, TTL_MS, WARNING};
 use tidings_server::failure::{Failure, print_error};
 use tidings_store::limits::DATABASES;
 
-use super::client::{Answer, Client, refused, segment, segment_of_bytes};
+use super::client::{Answer, Client, segment, segment_of_bytes};
 use super::flags::{Json, read_value, word};
 use super::input::read_json;
-use super::output::{confirm, counted, plain, print_json, shown, to_json};
+use super::output::{confirm, counted, print_json, shown, to_json};
 use super::running::block_on;
 use super::value::print_value;
 
@@ -157,19 +157,12 @@ impl Quorums {
 fn send(agent: &Client, method: Method, path: &str, body: Bytes) -> Result<Answer, Failure> {
     let answer = block_on(agent.answer(method, path, body))?;
     if !answer.headers.contains_key(EPOCH) {
-        return Err(refusal(&answer));
+        return Err(answer.refusal());
     }
     if let Some(warning) = header(&answer, WARNING) {
         print_error(warning);
     }
     Ok(answer)
-}
-
-fn refusal(answer: &Answer) -> Failure {
-    match plain(String::from_utf8_lossy(&answer.body).trim()) {
-        text if text.is_empty() => Failure::Failed(answer.status.to_string()),
-        text => refused(answer.status, text),
-    }
 }
 
 fn header<'a>(answer: &'a Answer, name: &str) -> Option<&'a str> {

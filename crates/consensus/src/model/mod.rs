@@ -15,6 +15,6 @@ pub use keys::{Age, Entry, Failed, Failure, Holder, Listing, Operation, Scope, T
 pub use list::{List, Listed};
 pub(crate) use list::{PIECE_BYTES, Pieces};
 pub use sessions::{Behavior, Session, SessionId, SessionScope, SessionSpec, Sessions};
-pub use status::{Loss, Recovered, Role, Status, VoterStatus};
+pub use status::{Loss, Recovered, Role, Status, VoterStatus, VoterTrouble};
 
 pub use tidings_proto::wire::record::Bytes;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::{LogId, Prefix, Voter};
-use tidings_proto::wire::record::{record, variants};
+use super::{LogId, Prefix, Voter, VoterId};
+use tidings_proto::wire::record::variants;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
@@ -33,21 +33,23 @@ pub struct VoterStatus {
     /// The position of the last entry in its log, and of the last one that it has applied.
     pub last: u64,
     pub applied: u64,
-    /// Why it takes no part, such as "does not answer"; `None` if it works.
-    pub trouble: Option<String>,
+    /// `None` if it works.
+    pub trouble: Option<VoterTrouble>,
 }
 
-impl VoterStatus {
-    /// The trouble of a voter that cannot be reached.
-    pub const SILENT: &str = "does not answer";
-    pub(crate) const LOST: &str = "has lost its Raft log";
-    pub(crate) const COPIED: &str = "has lost its Raft log: it was a copy";
-
-    /// Whether it has answered that its files are gone or corrupt. Copied ones can be taken back.
-    pub fn is_wiped(&self) -> bool {
-        let trouble = self.trouble.as_deref().unwrap_or_default();
-        trouble.starts_with(Self::LOST) && !trouble.starts_with(Self::COPIED)
-    }
+/// Why a voter takes no part.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VoterTrouble {
+    #[error("does not answer")]
+    Silent,
+    /// Its files are gone, or were corrupt for this reason.
+    #[error("has lost its Raft log{}", .0.as_ref().map_or_default(|why| format!(": {why}")))]
+    Wiped(Option<String>),
+    /// Its files can be taken back. They are named after its new id.
+    #[error("has lost its Raft log: it was a copy, and is kept as *.old-{0}")]
+    Copied(VoterId),
+    #[error("{0}")]
+    Other(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,20 +81,4 @@ pub struct Recovered {
     pub locks_withheld: Duration,
 }
 
-record!(Status {
-    log,
-    predecessors,
-    leader,
-    voters,
-    prefixes,
-    term,
-    index,
-    keys,
-    sessions,
-    bytes,
-    withholds_locks,
-    remedy
-});
-record!(VoterStatus { voter, role, last, applied, trouble });
-variants!(Role { 1 Leader, 2 Follower, 3 Learner, 4 Spare });
 variants!(Loss { 1 Damaged { reason }, 2 Copied });

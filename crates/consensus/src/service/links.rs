@@ -16,7 +16,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::kept::{KeptList, KeptLists};
-use super::messages::{ARRIVING, Envelope, KEEPS_LISTS, Kind, Reply, Request};
+use super::messages::{ARRIVING, Envelope, Kind, Reply, Request};
 use super::rights::screen;
 use crate::cluster::{Lane, Later, Party, Receiver, Sender, Stream};
 use crate::limits::STATE_BYTES_MAX;
@@ -100,9 +100,6 @@ impl Links {
         let link = open.entry((name.to_owned(), lane)).or_insert_with(|| {
             let (calls, has_work, party) = Default::default();
             let link = Arc::new(Link { lane, calls, has_work, party });
-            if lane == Lane::Forwarding {
-                locked(&link.calls).signals.push(Kind::Ping.head(KEEPS_LISTS));
-            }
             self.tasks.spawn(self.clone().run(name.to_owned(), link.clone()));
             link
         });

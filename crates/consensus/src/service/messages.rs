@@ -261,8 +261,6 @@ pub(super) enum Kind {
 
 /// The number of a ping which says that a slow call is arriving.
 pub(super) const ARRIVING: u64 = 1;
-/// The number of a ping without which release 0.8 sends a list again for each reader.
-pub(super) const KEEPS_LISTS: u64 = 2;
 
 impl Kind {
     /// The content follows this.

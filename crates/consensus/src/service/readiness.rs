@@ -6,7 +6,7 @@ use super::messages::{Answer, Request, Task};
 use super::times::{CONTACT_BEATS, DOUBT_BEATS};
 use super::{Consensus, Shared};
 use crate::Error;
-use crate::model::{Role, Status};
+use crate::model::{Role, Status, VoterTrouble};
 
 /// What the voters have just answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,9 +48,9 @@ impl Shared {
         let followers = status.voters.iter_mut().filter(|it| it.role == Role::Follower);
         for row in followers.filter(|row| row.trouble.is_none()) {
             if silent.contains(&row.voter.name) {
-                row.trouble = Some("does not answer the leader".to_owned());
+                row.trouble = Some(VoterTrouble::Other("does not answer the leader".to_owned()));
             } else if row.applied < before.applied {
-                row.trouble = Some("is still catching up".to_owned());
+                row.trouble = Some(VoterTrouble::Other("is still catching up".to_owned()));
             }
         }
         let is_changing = term != before.term

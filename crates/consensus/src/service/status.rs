@@ -15,7 +15,7 @@ use super::times::{LEASE_BEATS, VOTER_SILENCE_BEATS};
 use super::{Counters, Shared, VoterCounters, remedy};
 use crate::Error;
 use crate::cluster::Health;
-use crate::model::{Directory, Loss, Role, Status, Voter, VoterId, VoterStatus};
+use crate::model::{Directory, Loss, Role, Status, Voter, VoterId, VoterStatus, VoterTrouble};
 
 /// `None` for a member that does not answer.
 pub(super) type Greeted = (String, Option<Arc<Hello>>);
@@ -43,7 +43,7 @@ impl Shared {
             let disk =
                 hanging.get(name).map(|it| format!("has waited {}s for its disk", it.as_secs()));
             let path = |relay| format!("answers only through {relay:?}: check its link to {me:?}");
-            row.trouble = disk.or_else(|| relays.get(name).map(path));
+            row.trouble = disk.or_else(|| relays.get(name).map(path)).map(VoterTrouble::Other);
         }
         let remedy = match leader {
             Some((_, copy)) => remedy::with_leader(before.as_deref(), copy, &hellos).or(unwritable),
@@ -183,9 +183,9 @@ fn rows(
     }
     let row = |(at, voter): (usize, Voter)| {
         let trouble = match file {
-            None => Some(VoterStatus::SILENT.to_owned()),
-            Some(None) => Some("was started without --voter".to_owned()),
-            Some(Some(Err(reason))) => Some(reason.clone()),
+            None => Some(VoterTrouble::Silent),
+            Some(None) => Some(VoterTrouble::Other("was started without --voter".to_owned())),
+            Some(Some(Err(reason))) => Some(VoterTrouble::Other(reason.clone())),
             Some(Some(Ok(id))) if *id == voter.id => None,
             Some(Some(Ok(id))) => Some(lost(*id, hello.as_ref().and_then(|it| it.loss.0.as_ref()))),
         };
@@ -202,12 +202,11 @@ fn rows(
     voters.into_iter().enumerate().map(row).collect()
 }
 
-/// The files that were set aside are named after the new id.
-fn lost(new: VoterId, loss: Option<&Loss>) -> String {
+fn lost(new: VoterId, loss: Option<&Loss>) -> VoterTrouble {
     match loss {
-        None => VoterStatus::LOST.to_owned(),
-        Some(Loss::Copied) => format!("{}, and is kept as *.old-{new}", VoterStatus::COPIED),
-        Some(Loss::Damaged { reason }) => format!("{}: {reason}", VoterStatus::LOST),
+        None => VoterTrouble::Wiped(None),
+        Some(Loss::Copied) => VoterTrouble::Copied(new),
+        Some(Loss::Damaged { reason }) => VoterTrouble::Wiped(Some(reason.clone())),
     }
 }
 

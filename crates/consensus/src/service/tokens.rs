@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use tidings_proto::base::searched::DENIED;
 use tidings_proto::wire::record::Appended;
 
 use super::answering::blocked;
@@ -248,9 +249,8 @@ fn filtered(grant: &dyn Grant, mut answer: Answer) -> Reply {
     Ok(answer)
 }
 
-/// Consul's clients look for the first two words.
 fn denied(why: &str) -> Refusal {
-    Error::Forbidden { reason: format!("Permission denied: {why}") }.into()
+    Error::Forbidden { reason: format!("{DENIED}: {why}") }.into()
 }
 
 const NO_RIGHT: &str = "a voter has checked the token, which lacks a right for this request";

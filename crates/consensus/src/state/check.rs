@@ -6,6 +6,7 @@ use crate::limits::{
     TTL_MAX, TTL_MIN, VALUE_BYTES_MAX,
 };
 use crate::model::{Command, Operation, SessionSpec};
+use tidings_proto::base::searched::INVALID_TTL;
 use tidings_proto::wire::record::Wire;
 
 /// Checks the limits of one command, which do not depend on the state.
@@ -57,8 +58,7 @@ fn session(spec: &SessionSpec) -> Result<(), Error> {
         && !(TTL_MIN..=TTL_MAX).contains(&ttl)
     {
         // Patroni looks for the first three words.
-        let reason =
-            format!("Invalid Session TTL '{}', must be between [10s=24h0m0s]", ttl.as_nanos());
+        let reason = format!("{INVALID_TTL} '{}', must be between [10s=24h0m0s]", ttl.as_nanos());
         return Err(Error::Invalid { reason });
     }
     bytes("a session", super::sessions::text_bytes(spec), SESSION_BYTES_MAX)

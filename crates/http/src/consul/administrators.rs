@@ -6,9 +6,10 @@ use std::sync::Arc;
 use axum::body::{Body, to_bytes};
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
+use tidings_proto::base::searched::OUTCOME_UNKNOWN;
 use tidings_server::acl::requests::{Passed, Reply, Request};
 
-use crate::server::pipeline::Pipeline;
+use crate::server::request::pipeline::Pipeline;
 use crate::server::{ApiError, App, Caller};
 
 const REPLY_BYTES_MAX: usize = 1 << 20;
@@ -68,6 +69,6 @@ async fn reply_of(response: Response) -> Reply {
     let status = response.status().as_u16();
     match to_bytes(response.into_body(), REPLY_BYTES_MAX).await {
         Ok(body) => Reply { status, body: String::from_utf8_lossy(&body).into_owned() },
-        Err(error) => Reply { status: 500, body: format!("outcome unknown: {error}") },
+        Err(error) => Reply { status: 500, body: format!("{OUTCOME_UNKNOWN}: {error}") },
     }
 }

@@ -17,7 +17,7 @@ use tidings_server::config::{contact, sites};
 use super::coordinates::Coord;
 use super::members::{MemberRecord, VERSION};
 use super::shape::uuid;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::reload::reloaded;
 use crate::server::{ApiError, App, json, releases};
 
@@ -104,7 +104,7 @@ pub(super) async fn this_agent(
             grpc_port: NO_PORT,
             connect_enabled: false,
             gossip_addr: me.addr,
-            data_dir: app.about.data_dir.as_deref(),
+            data_dir: app.about.data_dir.as_deref().and_then(|dir| dir.to_str()),
         },
         coord,
         member: MemberRecord::new(&me, release, datacenter),

@@ -12,8 +12,9 @@ use super::filter::Element;
 use super::lookup::{Endpoint, Source};
 use super::selection::Selection;
 use super::{service_names, shape};
-use crate::server::query::Query;
-use crate::server::{ApiError, App, digests, json};
+use crate::server::caches::digests;
+use crate::server::message::query::Query;
+use crate::server::{ApiError, App, json};
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint {

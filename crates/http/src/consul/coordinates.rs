@@ -12,9 +12,10 @@ use tidings_proto::View;
 use tidings_proto::detection::coordinates::{Coordinate, DIMENSIONS};
 use tidings_server::acl::Resource;
 
-use crate::server::blocking::Wait;
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, json, staleness};
+use crate::server::message::query::Query;
+use crate::server::message::staleness;
+use crate::server::waiting::blocking::Wait;
+use crate::server::{ApiError, App, Caller, json};
 
 /// A coordinate with its lengths in seconds.
 #[derive(Serialize)]

@@ -2,9 +2,10 @@
 //! back, and their callers are checked at the join.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::http::StatusCode;
+use parking_lot::MutexGuard;
 use tidings_server::acl::Resource;
 use tidings_server::checks::{CheckDefinition, Definition, Right, TooManyCallers, Unchecked};
 
@@ -36,7 +37,7 @@ pub(super) fn begin<'a>(
     if !caller.is_unchecked() {
         return Ok(None);
     }
-    let lock = app.early_change.lock().unwrap_or_else(PoisonError::into_inner);
+    let lock = app.early_change.lock();
     let service = match changed {
         // The request will fail, and clients register again after its 404.
         Changed::Check(id) if !has_check(app, id) => {
@@ -70,7 +71,7 @@ pub(crate) async fn release_at_join(app: Arc<App>) {
     }
     app.acl.iter().for_each(|acl| acl.refresh());
 
-    let _lock = app.early_change.lock().unwrap_or_else(PoisonError::into_inner);
+    let _lock = app.early_change.lock();
     app.registrar.release(|by| check(&app, by).is_ok());
     app.knows_policy.send_replace(true);
 }

@@ -18,9 +18,10 @@ use tidings_server::journal::{EventFilter, Listed};
 
 use super::filter::{self, Element, as_json};
 use super::shape::uuid;
-use crate::server::blocking::{IndexKind, ReadResult, Wait};
-use crate::server::query::{Query, path_bytes};
-use crate::server::{ApiError, App, Caller, body_within, json, staleness};
+use crate::server::message::query::{Query, path_bytes};
+use crate::server::message::staleness;
+use crate::server::waiting::blocking::{IndexKind, ReadResult, Wait};
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// For this long after an event has arrived, every client with another index gets it at once.
 const NEW_FOR: Duration = Duration::from_millis(500);

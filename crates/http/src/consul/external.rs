@@ -21,9 +21,9 @@ use tidings_server::document::go_types::{CONNECT, DEFINITION, PROXY, Type};
 use super::administrators::pass_on;
 use super::registering::{External, may_offer};
 use crate::server::Need::ByName;
-use crate::server::audited::recording;
 use crate::server::leave::end_sessions;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
+use crate::server::request::audited::recording;
 use crate::server::{ApiError, App, Caller, Claim, Routes, body_within, json};
 
 /// Bytes of a request. A longer one is refused.

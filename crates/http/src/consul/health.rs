@@ -9,9 +9,10 @@ use tidings::services::{Health, PackedInstance};
 use super::filter::Element;
 use super::lookup::{Endpoint, Source};
 use super::selection::Selection;
-use super::shape;
 use super::states::{self, Listed};
-use crate::server::{ApiError, digests};
+use super::{outline, shape};
+use crate::server::ApiError;
+use crate::server::caches::digests;
 
 pub(super) const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -50,7 +51,8 @@ fn service(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
     let instances = if wanted.passing()? { chosen.offered() } else { chosen.shown() };
     let held_back = held_back_as_suspects(&chosen);
 
-    wanted.list(instances.iter().map(|packed| {
+    let likely = instances.iter().filter(|it| wanted.may_keep(|| outline::health_entry(it)));
+    wanted.list(likely.map(|packed| {
         let instance = packed.unpack();
         if held_back.contains(&Arc::as_ptr(packed)) {
             let digest = wanted.digest(|| digests::held_back(&instance));
@@ -81,7 +83,8 @@ fn chosen(wanted: &Selection<'_>) -> Result<Chosen, ApiError> {
     let is_calm = instances.iter().all(|it| !it.host.avoided && it.host.behind_cut.is_none());
     let judge = |instance: &PackedInstance| {
         let describe = || shape::health_entry(&instance.unpack(), wanted.datacenter);
-        let is_admitted = instance.health <= worst && (is_calm || wanted.keeps(describe));
+        let is_kept = || wanted.keeps_by(|| outline::health_entry(instance), describe);
+        let is_admitted = instance.health <= worst && (is_calm || is_kept());
         if is_admitted { fitness(instance.health, worst) } else { Fitness::Unfit }
     };
 
@@ -92,7 +95,11 @@ fn chosen(wanted: &Selection<'_>) -> Result<Chosen, ApiError> {
 
 /// The checks of all instances of a service.
 fn checks(wanted: &Selection<'_>) -> Result<Vec<u8>, ApiError> {
-    wanted.list(wanted.instances().iter().flat_map(|packed| {
+    let may_have_wanted = |it: &&Arc<PackedInstance>| {
+        let outline = |result| outline::check(&it.host.name, (it.id(), &it.service), result);
+        it.service.results().any(|result| wanted.may_keep(|| outline(result)))
+    };
+    wanted.list(wanted.instances().iter().filter(may_have_wanted).flat_map(|packed| {
         let instance = packed.unpack();
         shape::service_checks(&instance).into_iter().map(move |check| {
             let digest = wanted.digest(|| digests::service_check(&instance, &check.id));

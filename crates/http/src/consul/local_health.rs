@@ -14,7 +14,7 @@ use tidings_server::api::catalog as api;
 use tidings_server::checks::CheckView;
 
 use super::shape;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json};
 
 /// From good to bad, so the worst is the greatest.

@@ -17,12 +17,14 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::filter::Element;
 use super::selection::{Distances, PARAMETERS, Selection};
-use crate::server::answers::{Answer, Data, Encoding, Rendered};
-use crate::server::blocking::{self, IndexKind, Wait};
-use crate::server::indexes::Position;
-use crate::server::query::{Query, path_bytes};
+use crate::server::caches::answers::{Answer, Data, Encoding, Rendered};
+use crate::server::caches::indexes::Position;
+use crate::server::message::gzip;
+use crate::server::message::query::{Query, path_bytes};
+use crate::server::message::staleness;
+use crate::server::waiting::blocking::{self, IndexKind, Wait};
 use crate::server::work::{self, Meter};
-use crate::server::{ApiError, App, Caller, Claim, Need, Routes, gzip, staleness};
+use crate::server::{ApiError, App, Caller, Claim, Need, Routes};
 
 pub(super) struct Endpoint {
     /// If it ends with a slash, a name follows, which can contain further slashes.

@@ -13,7 +13,7 @@ use tidings_server::acl::Resource;
 
 use super::filter::{self, Element};
 use super::shape::uuid;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json, releases};
 
 /// Clients compare this with versions of Consul, so our own is only its build metadata. Nomad runs
@@ -59,7 +59,7 @@ pub(super) async fn members(
     };
     let visible = members.iter().filter(|it| caller.sees(Resource::Node, &it.name));
     let visible = Vec::from_iter(visible);
-    let releases = releases::announced(&app.node, &visible).await?;
+    let releases = releases::announced(&app.node, &visible);
     let records = Vec::from_iter(visible.into_iter().zip(releases).map(record));
     json(&filtered(records).await?, query.pretty())
 }

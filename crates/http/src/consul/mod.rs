@@ -16,6 +16,7 @@ mod local_health;
 mod lookup;
 mod members;
 mod monitor;
+mod outline;
 mod parameters;
 mod prepared;
 mod registering;
@@ -55,10 +56,10 @@ pub(super) fn routes() -> Routes {
         });
     let routes = routes.merge(sessions::routes()).merge(txn::routes());
     routes
-        .get("/v1/agent/members", ByName, Local, members::members)
+        .get_per_member("/v1/agent/members", ByName, Local, members::members)
         // Lines cannot be filtered, and can name whatever a backup holds.
         .get("/v1/agent/monitor", Backup, Local, monitor::monitor)
-        .get("/v1/agent/self", Read(Agent), Local, agent::this_agent)
+        .quick_get("/v1/agent/self", Read(Agent), Local, agent::this_agent)
         .put("/v1/agent/join/{addr}", Write(Agent), Local, agent::join)
         .put("/v1/agent/leave", Write(Agent), Local, agent::leave)
         .put("/v1/agent/reload", Write(Agent), Local, agent::reload)
@@ -66,9 +67,9 @@ pub(super) fn routes() -> Routes {
         .put("/v1/event/fire/", ByName, Spreads, events::fire)
         .put("/v1/event/fire/{*name}", ByName, Spreads, events::fire)
         .get("/v1/event/list", ByName, Replica, events::events)
-        .get("/v1/coordinate/nodes", ByName, Replica, coordinates::nodes)
-        .get("/v1/coordinate/node/{*name}", ByName, Replica, coordinates::node)
-        .get("/v1/coordinate/datacenters", ByName, Replica, coordinates::datacenters)
+        .get_per_member("/v1/coordinate/nodes", ByName, Replica, coordinates::nodes)
+        .get_per_member("/v1/coordinate/node/{*name}", ByName, Replica, coordinates::node)
+        .get_per_member("/v1/coordinate/datacenters", ByName, Replica, coordinates::datacenters)
         .merge(lookup::routes(catalog::ENDPOINTS))
         .merge(lookup::routes(health::ENDPOINTS))
         .merge(prepared::routes())
@@ -95,9 +96,9 @@ fn discovery() -> Routes {
         .urgent_put("/v1/agent/check/warn/{*id}", ByName, Own, services::warn)
         .urgent_put("/v1/agent/check/fail/{*id}", ByName, Own, services::fail)
         .urgent_put("/v1/agent/check/update/{*id}", ByName, Own, services::update)
-        .get("/v1/catalog/datacenters", Nothing, Replica, catalog::datacenters)
+        .quick_get("/v1/catalog/datacenters", Nothing, Replica, catalog::datacenters)
         .merge(external::routes())
         .quick_get("/v1/status/leader", Nothing, Replica, status::leader)
-        .get("/v1/status/peers", Nothing, Replica, status::peers)
+        .quick_get("/v1/status/peers", Nothing, Replica, status::peers)
         .compressed()
 }

@@ -12,7 +12,7 @@ use tidings_server::log::monitor::{MONITORS_MAX, Monitor, Record};
 use tracing::Level;
 
 use crate::server::ApiError;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 
 /// A line with `logjson`.
 #[derive(Serialize)]

@@ -20,13 +20,13 @@ use super::administrators::pass_on;
 use super::selection::DESCRIBING_STEPS;
 use super::shape;
 use crate::server::Need::ByName;
-use crate::server::audited::{Created, recording};
-use crate::server::blocking::{self, Wait};
-use crate::server::body::json_body;
-use crate::server::query::{Query, path_bytes};
-use crate::server::{
-    ApiError, App, Caller, Claim, Routes, body_within, json, staleness, streamed, work,
-};
+use crate::server::message::body::json_body;
+use crate::server::message::query::{Query, path_bytes};
+use crate::server::message::staleness;
+use crate::server::message::streamed;
+use crate::server::request::audited::{Created, recording};
+use crate::server::waiting::blocking::{self, Wait};
+use crate::server::{ApiError, App, Caller, Claim, Routes, body_within, json, work};
 
 /// A request that reads or runs a query.
 struct Reading<'a> {
@@ -56,8 +56,8 @@ const NAME_BYTES_MAX: usize = 4096;
 pub(super) fn routes() -> Routes {
     let reads = Claim::Varies(claim_of_read);
     write_routes()
-        .get("/v1/query", ByName, reads, read)
-        .get("/v1/query/{*id}", ByName, reads, read)
+        .quick_get("/v1/query", ByName, reads, read)
+        .quick_get("/v1/query/{*id}", ByName, reads, read)
         .compressed()
 }
 
@@ -98,15 +98,19 @@ async fn read(
     query: Query,
     head: Parts,
 ) -> Result<Response, ApiError> {
-    let reading = Reading { app: &app, caller: &caller, query: &query };
-    match parts_of(head.uri.path()) {
-        (id, None) => reading.list(&id).await,
-        (name, Some(_)) if name.len() > NAME_BYTES_MAX => {
-            Err(ApiError::too_large("name", name.len() as u64, NAME_BYTES_MAX))
+    let is_one_record = matches!(parts_of(head.uri.path()), (id, None) if !id.is_empty());
+    let answer = async move {
+        let reading = Reading { app: &app, caller: &caller, query: &query };
+        match parts_of(head.uri.path()) {
+            (id, None) => reading.list(&id).await,
+            (name, Some(_)) if name.len() > NAME_BYTES_MAX => {
+                Err(ApiError::too_large("name", name.len() as u64, NAME_BYTES_MAX))
+            }
+            (name, Some("explain")) => reading.explain(&name).await,
+            (name, Some(_)) => reading.execute(&name, client(&head)).await,
         }
-        (name, Some("explain")) => reading.explain(&name).await,
-        (name, Some(_)) => reading.execute(&name, client(&head)).await,
-    }
+    };
+    if is_one_record { answer.await } else { work::beside(answer).await }
 }
 
 async fn save(

@@ -13,13 +13,14 @@ use tidings_server::acl::Resource;
 use tokio::time::Instant;
 
 use super::filter::{Element, Filter};
-use super::shape;
-use crate::server::digests::HASHING_STEPS;
-use crate::server::indexes::hashed_index;
-use crate::server::materialized::{Incremental, Selected};
-use crate::server::query::Query;
+use super::{outline, shape};
+use crate::server::caches::digests::HASHING_STEPS;
+use crate::server::caches::indexes::hashed_index;
+use crate::server::caches::materialized::{Incremental, Selected};
+use crate::server::message::query::Query;
+use crate::server::message::streamed;
 use crate::server::work::Meter;
-use crate::server::{ApiError, App, Caller, streamed};
+use crate::server::{ApiError, App, Caller};
 
 /// All parameters that an answer depends on, apart from `near`.
 pub(super) const PARAMETERS: [&str; 5] = ["passing", "tag", "node-meta", "filter", "pretty"];
@@ -42,6 +43,8 @@ pub(super) struct Selection<'a> {
     /// The sum of the digests of all that the answer has so far. Only with hashed indexes.
     sum: Option<Cell<u64>>,
     filter: Filter,
+    /// Whether the outline of an element has all that the filter needs.
+    is_outlined: bool,
     query: &'a Query,
     /// All of them, in lower case.
     tags: BTreeSet<String>,
@@ -91,6 +94,7 @@ impl<'a> Selection<'a> {
             listing: None,
             last_known: Cell::new(None),
             sum: app.about.hashes_indexes.then(Cell::default),
+            is_outlined: filter.needs_only(outline::fields(element)),
             filter,
             query,
             tags,
@@ -143,6 +147,20 @@ impl<'a> Selection<'a> {
             || self.meter.allows(0) && self.filter.admits_within(&describe(), self.meter)
     }
 
+    /// The same, but it calls `describe` only if the outline does not decide.
+    pub(super) fn keeps_by<T: Serialize, O: Serialize>(
+        &self,
+        outline: impl FnOnce() -> O,
+        describe: impl FnOnce() -> T,
+    ) -> bool {
+        if self.is_outlined { self.keeps(outline) } else { self.keeps(describe) }
+    }
+
+    /// False if the filter drops an element with this outline.
+    pub(super) fn may_keep<O: Serialize>(&self, outline: impl FnOnce() -> O) -> bool {
+        !self.is_outlined || self.keeps(outline)
+    }
+
     pub(super) fn admits(&self, instance: &PackedInstance) -> bool {
         let has_tag = |tag: &String| {
             let mut own = instance.service.tags();
@@ -180,7 +198,8 @@ impl<'a> Selection<'a> {
             Selected { elements: hosts.iter().flat_map(&select).collect(), is_filtered }
         };
 
-        let App { materialized, catalog, node, .. } = self.app;
+        let (materialized, catalog, node) =
+            (&self.app.materialized, &self.app.catalog, &self.app.node);
         match materialized.of_nodes(self.key, catalog, node.members(), self.meter, select_all) {
             Some(selected) if self.may_describe(selected.elements.len()) => {
                 self.caller.noting(!selected.is_filtered);
@@ -284,7 +303,7 @@ impl<'a> Selection<'a> {
             return;
         }
 
-        let App { registrations, catalog, .. } = self.app;
+        let (registrations, catalog) = (&self.app.registrations, &self.app.catalog);
         let names = catalog.names().borrow().clone();
         for name in names.tags.keys().filter(|name| self.caller.sees(Resource::Service, &***name)) {
             let sum = registrations.sum(name, catalog.packed(name), self.caller, self.meter);

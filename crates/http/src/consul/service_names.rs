@@ -11,8 +11,9 @@ use tidings_server::acl::Resource;
 
 use super::selection::{Outcome, Selection};
 use super::shape;
-use crate::server::materialized::Incremental;
-use crate::server::{ApiError, digests};
+use crate::server::ApiError;
+use crate::server::caches::digests;
+use crate::server::caches::materialized::Incremental;
 
 /// The digest of an answer, and the answer.
 type Rendered = (u64, Result<Vec<u8>, ApiError>);

@@ -8,7 +8,8 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use tidings::services::{Health, Subject};
+use tidings::services::{Health, PackedService, Subject};
+use tidings_proto::base::searched::{NO_TTL, UNKNOWN_CHECK, UNKNOWN_SERVICE};
 use tidings_server::acl::Resource;
 use tidings_server::api::catalog::Service;
 use tidings_server::audit::{Action, Change};
@@ -20,13 +21,15 @@ use super::early::{self, Changed};
 use super::filter::{Element, Filter};
 use super::registering::{may_change, may_change_check, may_define, may_offer};
 use super::selection::DESCRIBING_STEPS;
-use super::shape;
-use crate::server::audited::recording;
-use crate::server::blocking::{IndexKind, ReadResult, Wait};
-use crate::server::body::json_body;
-use crate::server::publication::{CHANGE_WAIT, STALLED, published, report_published, unfinished};
-use crate::server::query::Query;
-use crate::server::streamed;
+use super::{outline, shape};
+use crate::server::message::body::json_body;
+use crate::server::message::query::Query;
+use crate::server::message::streamed;
+use crate::server::request::audited::recording;
+use crate::server::waiting::blocking::{IndexKind, ReadResult, Wait};
+use crate::server::waiting::publication::{
+    CHANGE_WAIT, STALLED, published, report_published, unfinished,
+};
 use crate::server::work::{self, Meter};
 use crate::server::{ApiError, App, Caller, body_within, json};
 
@@ -48,11 +51,17 @@ pub(super) async fn services(
     query: Query,
 ) -> Result<Response, ApiError> {
     let rendering = work::compute(move |meter| {
-        let services =
-            affordable_ids(&app, meter).into_iter().filter_map(|id| app.registrar.service(&id));
+        let filter = Filter::parse(query.text("filter").as_deref(), Element::Service, meter)?;
+        let mut ids = affordable_ids(&app, meter);
+        if filter.needs_only(outline::fields(Element::Service)) {
+            let admits = |id: &str, it: &_| filter.admits_within(&outline::service(id, it), meter);
+            drop_unwanted(&mut ids, &app, &caller, admits);
+        }
+
+        let services = ids.into_iter().filter_map(|id| app.registrar.service(&id));
         let visible = services.filter(|service| caller.sees(Resource::Service, &service.name));
         let entries = visible.map(|service| (service.id.clone(), shape::service(&service, 1, 1)));
-        filtered(entries, Element::Service, &query, meter)
+        filtered(entries, &filter, &query, meter)
     });
     rendering.await
 }
@@ -62,14 +71,25 @@ fn affordable_ids(app: &App, meter: &Meter) -> Vec<String> {
     if meter.allows(ids.len() * DESCRIBING_STEPS) { ids } else { Vec::new() }
 }
 
+/// Hidden services stay. Otherwise the header that admits to them would show whether a filter of the
+/// caller's choice fits one.
+fn drop_unwanted(
+    ids: &mut Vec<String>,
+    app: &App,
+    caller: &Caller,
+    admits: impl Fn(&str, &PackedService) -> bool,
+) {
+    let is_hidden = |it: &PackedService| !caller.rights().may_read(Resource::Service, it.name());
+    ids.retain(|id| app.registrar.packed(id).is_none_or(|it| is_hidden(&it) || admits(id, &it)));
+}
+
 /// An object with the entries that the filter of the request admits.
 fn filtered(
     entries: impl Iterator<Item = (String, impl Serialize)>,
-    element: Element,
+    filter: &Filter,
     query: &Query,
     meter: &Meter,
 ) -> Result<Response, ApiError> {
-    let filter = Filter::parse(query.text("filter").as_deref(), element, meter)?;
     let entries = entries.take_while(|_| meter.allows(0));
     let kept = entries.filter(|(_, entry)| filter.is_empty() || filter.admits_within(entry, meter));
     Ok(json_body(meter.json(&streamed::object(kept), query.pretty())?.into()))
@@ -106,7 +126,14 @@ pub(super) async fn checks(
 ) -> Result<Response, ApiError> {
     let rendering = work::compute(move |meter| {
         let node = app.node.name();
-        let ids = affordable_ids(&app, meter);
+        let filter = Filter::parse(query.text("filter").as_deref(), Element::Check, meter)?;
+        let mut ids = affordable_ids(&app, meter);
+        if filter.needs_only(outline::OF_OWNER) {
+            drop_unwanted(&mut ids, &app, &caller, |id, packed| {
+                filter.admits_within(&outline::checks_of(node, id, packed), meter)
+            });
+        }
+
         let owners = ids.iter().map(|id| Some(id.as_str())).chain([None]);
         let visible = owners.flat_map(|owner| app.registrar.checks_of(owner)).filter(|view| {
             match &view.service {
@@ -119,7 +146,7 @@ pub(super) async fn checks(
         let mut seen = HashSet::new();
         let distinct = visible.filter(|view| seen.insert(view.check.id.clone()));
         let entries = distinct.map(|view| (view.check.id.clone(), shape::own_check(node, &view)));
-        filtered(entries, Element::Check, &query, meter)
+        filtered(entries, &filter, &query, meter)
     });
     rendering.await
 }
@@ -269,7 +296,7 @@ async fn report(
         Unreported::Unknown => unknown_check(app, id),
         // Clients of Consul recognise this status and the start of the text.
         Unreported::NoTtl(kind) => ApiError::internal(format!(
-            "CheckID {id:?} does not have associated TTL: this agent runs it as a check of the \
+            "CheckID {id:?} {NO_TTL}: this agent runs it as a check of the \
              type {kind}; use maintenance mode to take a service out of use"
         )),
     })?;
@@ -336,7 +363,7 @@ async fn fields(body: Body) -> Result<Fields, ApiError> {
 async fn changed(app: &App, found: bool, service: Option<&str>) -> Result<Response, ApiError> {
     if let Some(id) = service.filter(|id| !found && app.registrar.is_mirrored(id)) {
         let text = format!(
-            "Unknown service ID {id:?}: this agent only mirrors it; change it in Consul, or \
+            "{UNKNOWN_SERVICE} {id:?}: this agent only mirrors it; change it in Consul, or \
              register it here"
         );
         return Err(ApiError::new(StatusCode::NOT_FOUND, text));
@@ -358,7 +385,7 @@ fn unknown_check(app: &App, id: &str) -> ApiError {
         return unknown("check", id);
     }
     let text = format!(
-        "Unknown check ID {id:?}: this agent only mirrors it; change it in Consul, or register its \
+        "{UNKNOWN_CHECK} {id:?}: this agent only mirrors it; change it in Consul, or register its \
          service here"
     );
     ApiError::new(StatusCode::NOT_FOUND, text)

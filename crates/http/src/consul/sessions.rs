@@ -13,12 +13,13 @@ use tidings_server::acl::Resource;
 use super::bodies::Refusal;
 use super::bodies::session::{self, NODE_IS_ALIVE};
 use super::shape::uuid;
-use crate::server::blocking::Wait;
-use crate::server::budget::{Footprint, StrongRead};
-use crate::server::query::{Query, path_bytes};
-use crate::server::renderings::{self, Form, Shape};
+use crate::server::caches::renderings::{self, Form, Shape};
+use crate::server::message::chunks;
+use crate::server::message::query::{Query, path_bytes};
+use crate::server::request::budget::{Footprint, StrongRead};
 use crate::server::strong::{self, IN_LOG, UsingConsensus};
-use crate::server::{ApiError, App, Caller, Need, Routes, body_within, chunks, json};
+use crate::server::waiting::blocking::Wait;
+use crate::server::{ApiError, App, Caller, Need, Routes, body_within, json};
 
 /// Enough for the largest session, however its JSON is written.
 const BODY_BYTES_MAX: usize = 64 * 1024;

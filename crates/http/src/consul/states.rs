@@ -11,9 +11,10 @@ use tidings::services::{Host, PackedInstance};
 use tidings_server::api::catalog::Check;
 
 use super::selection::{Outcome, Selection};
-use super::shape;
-use crate::server::materialized::Incremental;
-use crate::server::{ApiError, digests};
+use super::{outline, shape};
+use crate::server::ApiError;
+use crate::server::caches::digests;
+use crate::server::caches::materialized::Incremental;
 
 /// The wanted checks of all instances.
 #[derive(Default)]
@@ -71,13 +72,14 @@ fn service_checks(wanted: &Selection<'_>, instance: &PackedInstance) -> Outcome<
     }
 
     let unpacked = LazyCell::new(|| instance.unpack());
-    let is_admitted = |place: usize| {
-        wanted.keeps(|| shape::service_check(&unpacked, &unpacked.service.checks[place]))
+    let is_admitted = |&(place, result): &(usize, _)| {
+        let service = (instance.id(), &instance.service);
+        let describe = || shape::service_check(&unpacked, &unpacked.service.checks[place]);
+        wanted.keeps_by(|| outline::check(&instance.host.name, service, result), describe)
     };
     let results = instance.service.results().enumerate();
     let fitting = results.filter(|(_, (_, health))| has_state(wanted, health.as_str()));
-    let places: Vec<_> =
-        fitting.map(|(place, _)| place).filter(|place| is_admitted(*place)).collect();
+    let places = Vec::from_iter(fitting.filter(is_admitted).map(|(place, _)| place));
 
     if places.is_empty() { Outcome::Unwanted } else { Outcome::Wanted(places) }
 }

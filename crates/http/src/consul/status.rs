@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::response::Response;
 use tidings_server::acl::Resource;
 
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json};
 
 /// `/v1/status/leader`: clients only check that the answer is not empty, so it is the address of this

@@ -12,17 +12,20 @@ use tidings_consensus::Error;
 use tidings_consensus::limits::TRANSACTION_BYTES_MAX;
 use tidings_consensus::model::{self, Failed, Failure, Operation, Transacted};
 use tidings_consensus::service::Place;
+use tidings_proto::base::searched::INVALID_SESSION;
 use tidings_server::acl::Resource;
 use tidings_server::api::kv::Entry;
 use tidings_server::audit::{Action, Change};
 
 use super::bodies::txn;
 use crate::kv::strong::{record, size};
-use crate::server::audited::{Denial, recording};
-use crate::server::budget::{Footprint, StrongRead};
-use crate::server::query::Query;
+use crate::server::message::chunks;
+use crate::server::message::query::Query;
+use crate::server::request::audited::{Denial, recording};
+use crate::server::request::budget::{Footprint, StrongRead};
+use crate::server::request::guard;
 use crate::server::strong::{IN_LOG, UsingConsensus, listed};
-use crate::server::{ApiError, Caller, Need, Routes, body_within, chunks, guard, json};
+use crate::server::{ApiError, Caller, Need, Routes, body_within, json};
 
 /// Enough for the largest transaction in Base64, with the names of its fields.
 const BODY_BYTES_MAX: usize = 2 * TRANSACTION_BYTES_MAX;
@@ -150,7 +153,9 @@ fn explain(operation: &Operation, why: &Failure) -> String {
     match (operation, why) {
         (Cas { .. }, _) => format!("failed to set {key}, index is stale"),
         (DeleteCas { .. }, _) => format!("failed to delete {key}, index is stale"),
-        (Lock { session, .. }, Failure::UnknownSession) => format!("invalid session \"{session}\""),
+        (Lock { session, .. }, Failure::UnknownSession) => {
+            format!("{INVALID_SESSION} \"{session}\"")
+        }
         (Lock { .. }, Failure::Delayed) => format!("failed to lock {key} due to lock delay"),
         (Lock { .. }, _) => format!("failed to lock {key}, lock is already held"),
         (Unlock { .. }, _) => {

@@ -7,7 +7,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use tidings_server::audit::without_secrets;
 
-use crate::server::query::{cleaned, moved};
+use crate::server::message::query::{cleaned, moved};
 use crate::server::{ApiError, App};
 
 /// Paths that have a handler if a name follows.

@@ -15,7 +15,7 @@ use tidings_server::handlers::{Answer, Read};
 use tokio::sync::mpsc;
 
 use super::events::SentSince;
-use crate::server::indexes::Accepts;
+use crate::server::caches::indexes::Accepts;
 use crate::server::{App, Caller, work};
 
 /// A watch with a longer answer fails.

@@ -3,8 +3,8 @@
 use axum::http::Uri;
 
 use super::{CONSUL_KEYSPACE, strong};
-use crate::server::keys::Scope;
-use crate::server::query::{Query, path_bytes};
+use crate::server::caches::keys::Scope;
+use crate::server::message::query::{Query, path_bytes};
 use crate::server::{App, Claim};
 
 pub(crate) fn of_read(app: &App, uri: &Uri) -> Claim {

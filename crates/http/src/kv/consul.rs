@@ -13,11 +13,13 @@ use super::CONSUL_KEYSPACE;
 use super::gossip::{self, check_read, scope};
 use super::render::render;
 use super::{spanning, strong};
-use crate::server::blocking::Wait;
-use crate::server::keys::Scope;
-use crate::server::query::{Query, cleaned, moved, path_bytes};
-use crate::server::session::CaughtUp;
-use crate::server::{ApiError, App, Caller, body_within, guard, json, staleness};
+use crate::server::caches::keys::Scope;
+use crate::server::message::query::{Query, cleaned, moved, path_bytes};
+use crate::server::message::session::CaughtUp;
+use crate::server::message::staleness;
+use crate::server::request::guard;
+use crate::server::waiting::blocking::Wait;
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 const PATH: &str = "/v1/kv/";
 /// The answer for a larger value may need a part of the budget.

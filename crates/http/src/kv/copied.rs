@@ -13,11 +13,12 @@ use tidings_server::api::writers::Writers;
 use super::CONSUL_KEYSPACE;
 use super::gossip::scope;
 use super::render::{Found, render};
-use crate::server::budget::Footprint;
-use crate::server::indexes::{digest, hashed_index};
-use crate::server::keys::key_digest;
-use crate::server::query::Query;
-use crate::server::{ApiError, Caller, blocking};
+use crate::server::caches::indexes::{digest, hashed_index};
+use crate::server::caches::keys::key_digest;
+use crate::server::message::query::Query;
+use crate::server::request::budget::Footprint;
+use crate::server::waiting::blocking;
+use crate::server::{ApiError, Caller};
 
 /// Each entry with its key and its value.
 struct Copied(Vec<(Arc<[u8]>, Option<Arc<[u8]>>, Entry)>);

@@ -10,14 +10,15 @@ use tidings::Error;
 use tidings::kv::{Dot, Keyspace, Token};
 use tidings_proto::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX, WRITES_PER_COMMAND_MAX};
 use tidings_server::api::writers::Writers;
-use tidings_settings::duration;
+use tidings_server::failure::ErrorCode;
 use tokio::sync::watch;
 
 use super::render::{needed, render};
-use crate::server::blocking::Wait;
-use crate::server::keys::{Listing, Scope};
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, body_within, staleness};
+use crate::server::caches::keys::{Listing, Scope};
+use crate::server::message::query::Query;
+use crate::server::message::staleness;
+use crate::server::waiting::blocking::Wait;
+use crate::server::{ApiError, App, Caller, body_within};
 
 /// How long a write waits for room in the backlog. It is below the timeout of `tidings kv`.
 pub(super) const WRITE_PATIENCE: Duration = Duration::from_secs(10);
@@ -114,11 +115,7 @@ pub(super) async fn write(
 ) -> Result<Token, ApiError> {
     check_write(app, &key, query)?;
     let flags = number(query, "flags")?.unwrap_or(0);
-    let lifetime = query.text("ttl").map(|text| {
-        let expected = || ApiError::bad(format!("ttl {text:?}: expected a duration, such as 30s"));
-        duration::parse(&text).ok_or_else(expected)
-    });
-    let lifetime = lifetime.transpose()?;
+    let lifetime = query.lifetime()?;
     let value = body_within(body, VALUE_BYTES_MAX, "value").await?;
 
     let room = app.values_under_way.acquire_many(value.len() as u32);
@@ -149,7 +146,7 @@ pub(super) async fn replace(
     };
 
     let written = space.replace(seen, write, lifetime, flags).await?;
-    written.ok_or_else(|| ApiError::new(StatusCode::CONFLICT, refusal))
+    written.ok_or_else(|| ApiError::new(StatusCode::CONFLICT, refusal).coded(ErrorCode::Changed))
 }
 
 /// Of the keys under a prefix, this deletes those that are `chosen`.

@@ -10,7 +10,7 @@ mod gossip;
 pub(super) mod native;
 mod render;
 mod spanning;
-pub(super) mod strong;
+pub(crate) mod strong;
 
 /// The keyspace that `/v1/kv` uses.
 const CONSUL_KEYSPACE: &str = "kv";

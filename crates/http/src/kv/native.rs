@@ -7,16 +7,20 @@ use axum::extract::State;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use tidings::kv::Token;
+use tidings_proto::View;
 use tidings_proto::limits::VALUE_BYTES_MAX;
 use tidings_server::api::conflict::Conflict;
 use tidings_server::api::kv::Written;
 
 use super::gossip::{self, Seen, check_read, check_write, scope};
-use crate::server::keys::Scope;
-use crate::server::page::Page;
-use crate::server::query::{Query, path_bytes};
-use crate::server::receipt::ReceiptRequest;
-use crate::server::{ApiError, App, Caller, body_within, guard, json, session, value};
+use crate::server::caches::keys::Scope;
+use crate::server::message::page::Page;
+use crate::server::message::query::{Query, path_bytes};
+use crate::server::message::receipt::ReceiptRequest;
+use crate::server::message::session;
+use crate::server::message::value;
+use crate::server::request::guard;
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 const PATH: &str = "/v1/tidings/kv/";
 
@@ -71,6 +75,11 @@ pub(crate) async fn delete(
 ) -> Result<Response, ApiError> {
     let (keyspace, key) = named_key(&uri, &query)?;
     caller.write_keys(Scope { keyspace: &keyspace, key: &key, is_prefix: query.has("recurse") })?;
+    let wanted = ReceiptRequest::parse(&query)?;
+    if wanted.is_some() && query.has("recurse") {
+        let why = "a receipt is for one key: after this delete, ask /v1/tidings/agreement";
+        return Err(ApiError::bad(why));
+    }
     let session = session.enter(&app, &keyspace, &query, true).await?;
     let tokens = match Seen::parse(&query)? {
         None => gossip::delete(&app, &keyspace, &key, &query, |_| true).await?,
@@ -79,7 +88,10 @@ pub(crate) async fn delete(
             vec![gossip::replace(&app, &keyspace, seen, (key, None), None, 0).await?]
         }
     };
-    let response = json(&Written::of(&tokens, &mut app.writers(&caller)), query.pretty())?;
+    let response = match &tokens[..] {
+        [token] => written(&app, &caller, token, wanted, query.pretty()).await?,
+        all => json(&Written::of(all, &mut app.writers(&caller)), query.pretty())?,
+    };
     Ok(session.wrote(&tokens, response))
 }
 
@@ -96,6 +108,9 @@ pub(crate) async fn update(
     check_write(&app, &key, &query)?;
     if query.text("ttl").is_some() {
         return Err(ApiError::bad("ttl: values that merge cannot expire".to_owned()));
+    }
+    if query.has("flags") {
+        return Err(ApiError::bad("flags: values that merge have none"));
     }
     if query.has("version") {
         return Err(ApiError::bad("version: values that merge keep concurrent changes without it"));
@@ -145,9 +160,27 @@ pub(crate) async fn conflicts(
     if page.is_limited() {
         conflicts.reverse();
     }
-    let ((conflicts, headers), mut writers) = (page.cut(conflicts), app.writers(&caller));
-    let records: Vec<_> = conflicts.iter().map(|lost| Conflict::of(lost, &mut writers)).collect();
-    Ok((headers, json(&records, query.pretty())?).into_response())
+    let (conflicts, headers) = page.cut(conflicts);
+    let judged = app.node.query(move |view, _| {
+        Vec::from_iter(conflicts.into_iter().map(|lost| (kept_is_delete(view, &lost), lost)))
+    });
+    let (judged, mut writers) = (judged.await?, app.writers(&caller));
+    let records = judged.into_iter().map(|(kept_is_delete, lost)| {
+        let mut record = Conflict::of(&lost, &mut writers);
+        record.kept_is_delete = kept_is_delete;
+        record
+    });
+    Ok((headers, json(&Vec::from_iter(records), query.pretty())?).into_response())
+}
+
+/// A conflict names only the identity of its winner.
+fn kept_is_delete(view: &View<'_>, lost: &tidings::kv::Conflict) -> Option<bool> {
+    let (kept, _) = lost.kept?;
+    let present = view.entry(&lost.keyspace, &lost.key).filter(|entry| entry.dot == kept);
+    present.map(|entry| entry.value.is_none()).or_else(|| {
+        let deletes = view.recent_deletes(&lost.keyspace, &lost.key);
+        deletes.iter().any(|delete| delete.dot == kept).then_some(true)
+    })
 }
 
 /// The names of all keyspaces.

@@ -11,10 +11,12 @@ use tidings::kv::EntryView;
 use tidings_server::api::kv::Entry;
 use tidings_server::api::writers::Writers;
 
-use crate::server::budget::Footprint;
-use crate::server::keys::{Listing, Scope, Table, folder_of};
-use crate::server::query::Query;
-use crate::server::{ApiError, Caller, chunks, value};
+use crate::server::caches::keys::{Listing, Scope, Table, folder_of};
+use crate::server::message::chunks;
+use crate::server::message::query::Query;
+use crate::server::message::value;
+use crate::server::request::budget::Footprint;
+use crate::server::{ApiError, Caller};
 
 /// The entries that a read has found, in the order of their keys.
 pub(super) trait Found: Send + Unpin + 'static {

@@ -12,12 +12,14 @@ use tidings_server::api::writers::Writers;
 
 use super::render::{Found, entry_record, needed, readable, render};
 use super::{gossip, strong};
-use crate::server::blocking::Wait;
-use crate::server::budget::{Footprint, StrongRead};
-use crate::server::keys::Scope;
-use crate::server::query::Query;
+use crate::server::caches::keys::Scope;
+use crate::server::caches::sums;
+use crate::server::message::query::Query;
+use crate::server::message::staleness;
+use crate::server::request::budget::{Footprint, StrongRead};
 use crate::server::strong::{consistency, headers};
-use crate::server::{ApiError, App, Caller, json, staleness, sums};
+use crate::server::waiting::blocking::Wait;
+use crate::server::{ApiError, App, Caller, json};
 
 enum Either {
     Gossip(Arc<EntryView>),

@@ -10,16 +10,18 @@ use base64::prelude::BASE64_STANDARD;
 use tidings_consensus::Error;
 use tidings_consensus::model::{self, Failure, Listing, Operation, SessionId, Transacted};
 use tidings_consensus::service::{Consistency, Place, Wait};
+use tidings_proto::base::searched::INVALID_SESSION;
 use tidings_proto::limits::VALUE_BYTES_MAX;
 use tidings_server::api::kv::Entry;
 use tidings_server::api::writers::Writers;
 
 use super::gossip::{check_key, number};
 use super::render::{Found, distinct, key_name, render, separator};
-use crate::server::budget::{Footprint, StrongRead};
-use crate::server::keys::Scope;
-use crate::server::query::Query;
-use crate::server::renderings::{self, Form, Shape};
+use crate::server::caches::keys::Scope;
+use crate::server::caches::keys::folder_of;
+use crate::server::caches::renderings::{self, Form, Shape};
+use crate::server::message::query::Query;
+use crate::server::request::budget::{Footprint, StrongRead};
 use crate::server::strong::{consistency, headers};
 use crate::server::{ApiError, App, Caller, body_within, json};
 
@@ -41,7 +43,7 @@ pub(super) fn reaches(app: &App, scope: Scope<'_>) -> bool {
     app.node.consensus().place(scope.key, scope.is_prefix) != Place::Gossip
 }
 
-pub(super) fn is_strong(app: &App, key: &[u8]) -> bool {
+pub(crate) fn is_strong(app: &App, key: &[u8]) -> bool {
     app.node.consensus().place(key, false) == Place::Strong
 }
 
@@ -93,7 +95,15 @@ fn render_shared(
         return Ok(None);
     }
 
-    let names = entries.iter().map(|entry| key_name(&entry.key, prefix_bytes, separator));
+    // The keys are sorted, so a search finds the end of each folder.
+    let mut rest = &entries[..];
+    let names = std::iter::from_fn(move || {
+        let key = &rest.first()?.key;
+        let folder = folder_of(key, prefix_bytes, separator);
+        rest =
+            &rest[folder.map_or(1, |it| rest.partition_point(|next| next.key.starts_with(it)))..];
+        Some(key_name(key, prefix_bytes, separator))
+    });
     let shape = Shape::Names { prefix_bytes, separator: separator.to_vec() };
     renderings::shared(entries, form(shape), distinct(names))
 }
@@ -217,7 +227,7 @@ impl Write {
         // Patroni creates a new session after this status and these first words.
         let session = |text: String| {
             SessionId::parse(&text).ok_or_else(|| {
-                let text = format!("invalid session {text:?}: expected the ID of a session");
+                let text = format!("{INVALID_SESSION} {text:?}: expected the ID of a session");
                 ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text)
             })
         };

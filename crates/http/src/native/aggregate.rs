@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -11,7 +12,7 @@ use tidings::aggregate::{Extreme, Outcome};
 use tidings_server::acl::Resource;
 use tidings_server::api::aggregate::{self as api, Contribution, Estimate};
 
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, body_within, json, millis};
 
 const BODY_MAX: usize = 1024;
@@ -54,12 +55,18 @@ pub(super) async fn read(
 pub(super) async fn put(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
+    query: Query,
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_MAX, "aggregate").await?;
     let asked = parse(&body)?;
     let aggregate = app.node.aggregate(name);
     let aggregate = if asked.quantiles { aggregate.with_quantiles() } else { aggregate };
+    let aggregate = match query.lifetime()? {
+        Some(Duration::ZERO) => return Err(ApiError::bad("ttl: expected more than 0s")),
+        Some(lifetime) => aggregate.with_lifetime(lifetime),
+        None => aggregate,
+    };
     aggregate.put(asked.value).await?;
     Ok(StatusCode::OK.into_response())
 }

@@ -8,7 +8,7 @@ use tidings::stats::Stats;
 use tidings_proto::View;
 use tidings_server::api::security::Anomaly;
 
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, json};
 
 /// The alarm of each kind, and the counter that `/metrics` shows for it.

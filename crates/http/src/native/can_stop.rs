@@ -5,14 +5,14 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use tidings_server::acl::Resource;
+use tidings_server::agent::restart::{CHECK_WAIT, Outlook};
 use tidings_server::api::can_stop::CanStop;
+use tidings_server::health::can_stop::{Obstacle, obstacles};
+use tidings_server::health::readiness::why_not_ready;
+use tidings_server::health::reported::{Inquiry, inquire};
 
-use super::ready::why_not_ready;
 use super::redaction::withhold;
-use crate::server::can_stop::{Obstacle, obstacles};
-use crate::server::query::Query;
-use crate::server::reported::{Inquiry, inquire};
-use crate::server::restart::{CHECK_WAIT, Outlook};
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json};
 
 pub(super) async fn can_stop(
@@ -42,7 +42,7 @@ pub(super) async fn can_stop(
         }
         None => obstacles(&app.node, &name).await,
     };
-    found.extend(crate::server::can_stop::gateways::obstacle(&app.node, &name).await?);
+    found.extend(tidings_server::health::can_stop::gateways::obstacle(&app.node, &name).await?);
     found.extend(failure.map(|why| Obstacle {
         reason: format!("it could not start again: {why}"),
         is_lasting: true,

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Claim, Need, Routes};
 
 /// A voter that cannot catch up blocks an update only for this long after its start.
@@ -19,6 +19,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(300);
 pub(super) fn routes() -> Routes {
     Routes::new()
         .quick_get("/readyz", Need::Nothing, Claim::Local, readyz)
+        .taking("connected caught_up")
         .sharing(Arc::new(AtomicBool::new(false)))
 }
 
@@ -56,7 +57,7 @@ async fn store_gap(app: &App) -> Option<&'static str> {
 
     // Until its store has a ring, a wiped member cannot know that it is missed.
     let report = app.node.store().report().filter(|report| report.epoch > 0);
-    let gap = match report.and_then(|report| report.condition.0) {
+    let gap = match report.map(|report| report.condition) {
         None => "the store of this agent is still starting",
         Some(own) if own.is_stranger => "this agent has lost its store: run `tidings ring commit`",
         Some(own) if own.has_disk_failed => "the store of this agent cannot use its disk",
@@ -65,7 +66,7 @@ async fn store_gap(app: &App) -> Option<&'static str> {
     };
 
     // Without a quorum there is nothing to protect, so an outage blocks no update.
-    let survey = super::ring::survey(app).await;
+    let survey = tidings_server::health::ring::survey(&app.node).await;
     let is_down = survey.is_ok_and(|survey| survey.without_quorum() > 0);
     (!is_down).then_some(gap)
 }

@@ -11,19 +11,19 @@ use axum::response::{IntoResponse, Response};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use tidings_consensus::access::{Secret, for_client};
-use tidings_consensus::model::{Bytes, Prefix, Role, Status, VoterStatus};
+use tidings_consensus::model::{Bytes, Prefix, Role, Status, VoterStatus, VoterTrouble};
 use tidings_consensus::{Consensus, Error};
 use tidings_server::acl::Resource::Operator;
 use tidings_server::api::consensus::{self as api, Absence, BACKUP_BYTES_MAX, SALVAGED_FROM};
-use tidings_server::api::status::Consensus as Summary;
 use tidings_server::backup::record::RECOVERY_KEYSPACE;
 use tidings_server::config::strong::{self, ALL_KEYS, PREFIX_EXPECTED};
+use tidings_server::health::log::as_written;
 use tidings_server::text;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
 
-use crate::server::body::body_until;
-use crate::server::query::Query;
+use crate::server::message::body::body_until;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, Claim, Need, Routes, body_within, json};
 
 const REQUEST_BYTES_MAX: usize = 16 * 1024;
@@ -42,20 +42,25 @@ type Brief = Arc<Mutex<Option<(Result<Status, Error>, Instant)>>>;
 pub(super) fn routes() -> Routes {
     Routes::new()
         .get("/v1/tidings/consensus", Need::Read(Operator), Claim::Relayed, status)
+        .taking("brief")
         .sharing(Brief::default())
         .merge(super::locks::routes())
         .put("/v1/tidings/consensus/init", Need::Write(Operator), Claim::Relayed, init)
         .get("/v1/tidings/consensus/prefix", Need::AnyRight, Claim::Replica, prefixes)
         .put("/v1/tidings/consensus/prefix", Need::Write(Operator), Claim::Relayed, add_prefix)
+        .taking("prefix import")
         .delete(
             "/v1/tidings/consensus/prefix",
             Need::Write(Operator),
             Claim::Relayed,
             cancel_prefix,
         )
+        .taking("prefix")
         .put("/v1/tidings/consensus/voters", Need::Write(Operator), Claim::Relayed, set_voters)
         .get("/v1/tidings/consensus/backup", Need::Backup, Claim::Local, backup)
+        .taking("salvage")
         .put("/v1/tidings/consensus/recover", Need::Restore, Claim::Local, recover)
+        .taking("voter force empty restoring")
         .delete("/v1/tidings/consensus/recover", Need::Restore, Claim::Local, end_restoring)
         .put(
             "/v1/tidings/consensus/allow-locks",
@@ -299,51 +304,11 @@ fn prefix_of(query: &Query) -> Result<(String, Bytes), ApiError> {
     Ok((prefix, bytes))
 }
 
-fn as_written(prefix: &[u8]) -> String {
-    if prefix.is_empty() {
-        ALL_KEYS.to_owned()
-    } else {
-        String::from_utf8_lossy(prefix).into_owned()
-    }
-}
-
-/// The strong prefixes that this agent knows of, but that no open one covers.
-pub(super) fn closed_prefixes(app: &App) -> Vec<String> {
-    let (known, directory) = (app.node.consensus().prefixes(), app.node.consensus().directory());
-    let open = || directory.iter().flat_map(|it| &it.prefixes).filter(|prefix| prefix.open);
-    let closed = known.iter().filter(|prefix| !open().any(|it| prefix.starts_with(&it.bytes)));
-    closed.map(|prefix| as_written(prefix)).collect()
-}
-
 /// The strong prefixes that are in use, as far as this agent knows. It asks no voter.
 pub(super) fn open_prefixes(app: &App) -> Vec<String> {
     let directory = app.node.consensus().directory();
     let open = directory.iter().flat_map(|it| &it.prefixes).filter(|prefix| prefix.open);
     open.map(|prefix| as_written(&prefix.bytes)).collect()
-}
-
-/// For the agent's own status. It asks no voter, so it is quick without a quorum too.
-pub(super) fn summary(app: &App) -> Option<Summary> {
-    let log = Some(app.node.consensus()).filter(|log| log.is_used())?;
-    let (directory, own) = (log.directory(), log.counters().voter);
-    let voters =
-        Vec::from_iter(directory.iter().flat_map(|it| &it.voters).map(|it| it.name.clone()));
-    let votes = voters.iter().any(|name| name == app.node.name());
-    let role = match &own {
-        Some(own) if own.leads => "leader",
-        Some(_) if votes => "follower",
-        _ if app.about.is_voter => "spare",
-        _ => "client",
-    };
-    let members = app.node.members();
-    let is_alive = |name: &String| members.healthy().any(|member| member.name == *name);
-    Some(Summary {
-        log: directory.map(|it| it.founding.log.to_string()),
-        role: role.to_owned(),
-        has_leader: own.filter(|_| votes).map(|own| own.has_leader),
-        absent: voters.iter().filter(|name| !is_alive(name)).cloned().collect(),
-        voters,
-    })
 }
 
 fn shape(status: Status) -> api::Status {
@@ -366,12 +331,13 @@ fn shape(status: Status) -> api::Status {
 }
 
 fn voter_shape(status: VoterStatus) -> api::Voter {
-    let absence = match status.trouble.as_deref() {
-        Some(VoterStatus::SILENT) => Some(Absence::Silent),
-        _ => status.is_wiped().then_some(Absence::Wiped),
-    };
-
     let VoterStatus { voter, role, last, applied, trouble } = status;
+    let absence = match trouble {
+        Some(VoterTrouble::Silent) => Some(Absence::Silent),
+        Some(VoterTrouble::Wiped(_)) => Some(Absence::Wiped),
+        _ => None,
+    };
+    let trouble = trouble.map(|trouble| trouble.to_string());
     let role = match role {
         Role::Leader => "leader",
         Role::Follower => "follower",

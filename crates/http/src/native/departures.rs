@@ -8,11 +8,11 @@ use axum::response::{IntoResponse, Response};
 use tidings::services::Instance;
 use tidings::services::departures::{Cause, Departure};
 use tidings_server::api::services as api;
+use tidings_server::health::reports::{Reports, Source};
 
 use super::output::{ASKED_MAX, is_found, target};
-use super::reports::{Reports, Source};
-use crate::server::page::Page;
-use crate::server::query::Query;
+use crate::server::message::page::Page;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json};
 
 /// `/v1/tidings/departures`: newest first, and with `service` only those of that one.

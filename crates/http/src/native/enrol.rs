@@ -10,19 +10,19 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use tidings::Status;
 use tidings::signatures::enrolment::{Application, Denial};
 use tidings_proto::trust::delegation::Scope;
 use tidings_server::acl::{Resource, Rights};
 use tidings_server::config::fingerprints::Fingerprints;
 use tidings_server::enrolment::{Claim, Issuing, is_enrolled};
+use tidings_server::health::reported::{Inquiry, inquire};
 use tidings_server::tls::Secured;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::server::query::Query;
-use crate::server::reported::{Inquiry, inquire};
-use crate::server::{ApiError, App, Caller, body_within, claims, json};
+use crate::server::message::query::Query;
+use crate::server::request::claims;
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// Further hosts are asked once these have answered.
 const ASKED_AT_ONCE: usize = 32;
@@ -87,9 +87,7 @@ pub(super) async fn enrolled(
     query: Query,
 ) -> Result<Response, ApiError> {
     let names = app.node.query(|view, _| {
-        let live = view
-            .members()
-            .filter(|member| matches!(member.status, Status::Alive | Status::Suspect));
+        let live = view.members().filter(|member| member.status.is_live());
         Vec::from_iter(live.map(|member| member.name).filter(|name| is_enrolled(view, name)))
     });
 

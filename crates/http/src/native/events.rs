@@ -8,9 +8,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use tidings_server::acl::Resource;
 use tidings_server::api::events::UserEvent;
-use tidings_server::journal::EventFilter;
 
-use crate::server::query::Query;
+use crate::server::caches::window::Window;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json};
 
 pub(super) async fn events(
@@ -18,9 +18,8 @@ pub(super) async fn events(
     caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let mut events = app.node.query(|view, _| view.events()).await?;
-    events.retain(|event| caller.sees(Resource::Event, EventFilter::fired_name(&event.name)));
-    events.sort_by_key(|event| (event.timestamp, event.origin, event.seq));
+    let mut events = Window::read(&app).await?.events;
+    events.retain(|event| caller.sees(Resource::Event, &event.name));
     let records: Vec<_> = events
         .iter()
         .map(|event| UserEvent {

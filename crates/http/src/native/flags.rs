@@ -13,13 +13,15 @@ use tidings_proto::state::flag::KEYSPACE;
 use tidings_server::acl::Resource;
 use tidings_server::api::flags::{self as api, AlarmRequest, SetRequest, StageRequest};
 use tidings_server::api::writers::Writers;
+use tidings_server::rollouts;
 
 use super::redaction;
 use crate::kv::native::written;
-use crate::server::query::Query;
-use crate::server::receipt::ReceiptRequest;
-use crate::server::stages::Roster;
-use crate::server::{ApiError, App, Caller, body_within, json};
+use crate::server::caches::stages::Roster;
+use crate::server::message::query::Query;
+use crate::server::message::receipt::ReceiptRequest;
+use crate::server::message::value::typed_flag;
+use crate::server::{ApiError, App, Caller, body_within, json, releases};
 
 /// The largest body that is read. The limit of the value itself is much lower.
 const BODY_MAX: usize = 64 * 1024;
@@ -66,8 +68,42 @@ pub(super) async fn stage(
     body: Body,
 ) -> Result<Response, ApiError> {
     let body = body_within(body, BODY_MAX, "flag").await?;
-    let held = app.node.flags().get(&name).map(|flag| flag.kind);
-    change(&app, &caller, name, parse_stage(&body, held)?, &query).await
+    let held = app.node.flags().get(&name);
+    let mut stage = parse_stage(&body, held.as_ref().map(|flag| flag.kind))?;
+    if let FlagChange::Stage { share, .. } = &mut stage {
+        // Otherwise a command that only raises the percentage would end the watch unnoticed.
+        let watched = held.and_then(|flag| flag.stage.as_ref()?.share.service.clone());
+        share.service = share.service.take().or(watched);
+        check_service(&app, &caller, &name, share).await?;
+    }
+    change(&app, &caller, name, stage, &query).await
+}
+
+/// Refuses a stage that no failure of its service would stop.
+async fn check_service(
+    app: &App,
+    caller: &Caller,
+    flag: &str,
+    share: &Share,
+) -> Result<(), ApiError> {
+    let Some(service) = &share.service else { return Ok(()) };
+    caller.write(Resource::Keyspace, KEYSPACE)?;
+    caller.read(Resource::Service, service)?;
+    let refuse = |why: String| Err(ApiError::new(StatusCode::CONFLICT, why));
+    if !rollouts::canaries(app, flag, share).iter().any(|instance| instance.host.alive) {
+        return refuse(format!(
+            "no selected member runs the service {service:?}: correct its name, or raise the \
+             percentage"
+        ));
+    }
+
+    let members = app.node.members();
+    let live = Vec::from_iter(members.iter().filter(|member| member.status.is_live()));
+    let releases = releases::announced(&app.node, &live);
+    match releases.iter().flatten().any(|release| release.starts_with("0.9.")) {
+        true => refuse("members of release 0.9 ignore the service: upgrade them first".to_owned()),
+        false => Ok(()),
+    }
 }
 
 pub(super) async fn alarm(
@@ -147,7 +183,8 @@ pub(super) fn parse_stage(body: &[u8], held: Option<ValueType>) -> Result<FlagCh
         return Err(ApiError::bad(format!("tolerate {tolerate:?}: expected 0 to 50")));
     }
     let value = text_of(&asked.value, held.unwrap_or_else(|| natural(&asked.value)))?;
-    let share = Share { zone: asked.zone, ..Share::percent(asked.percent).tolerating(tolerate) };
+    let share = Share::percent(asked.percent).tolerating(tolerate);
+    let share = Share { zone: asked.zone, service: asked.service, ..share };
     Ok(FlagChange::Stage { value, share })
 }
 
@@ -204,7 +241,7 @@ async fn records(
     let (members, mut writers) = (app.node.members(), app.writers(caller));
     let roster = Roster::new(&members, &app.about.cluster);
     let records = flags.iter().map(|flag| {
-        let failed = failures.get(flag.name.as_bytes()).copied();
+        let failed = app.rollouts.failed(flag).or(failures.get(flag.name.as_bytes()).copied());
         record(app, caller, flag, failed, &roster, &mut writers)
     });
     Ok(records.collect())
@@ -218,10 +255,12 @@ fn record(
     roster: &Roster<'_>,
     writers: &mut Writers,
 ) -> api::Flag {
-    let shown = |text: &str| typed(text, flag.kind);
+    let shown = |text: &str| typed_flag(text, flag.kind);
     let stage = flag.stage.as_ref().map(|stage| {
         let mut stops: Vec<String> = stage.stops.iter().map(ToString::to_string).collect();
-        if !caller.sees_all(Resource::Node) {
+        let mut service = stage.share.service.clone();
+        let is_hidden = service.take_if(|name| !caller.sees(Resource::Service, name)).is_some();
+        if is_hidden || !caller.sees_all(Resource::Node) {
             stops.iter_mut().for_each(redaction::withhold);
         }
         let tolerated_points = stage.share.tolerated_points;
@@ -230,6 +269,7 @@ fn record(
             percent: f64::from(stage.share.basis_points) / 100.0,
             zone: stage.share.zone.clone(),
             tolerate: (tolerated_points > 0).then(|| f64::from(tolerated_points) / 100.0),
+            service,
             failed: failed.filter(|_| tolerated_points > 0),
             here: stage.here,
             members: Some(roster.selected(&flag.name, &stage.share, &app.stages)),
@@ -248,17 +288,4 @@ fn record(
         dot: writers.dot(flag.dot),
         at_ms: flag.timestamp.wall_ms(),
     }
-}
-
-/// Converts a value to JSON of its type.
-fn typed(text: &str, kind: ValueType) -> Value {
-    let json = || serde_json::from_str(text).ok();
-    let value = match kind {
-        ValueType::Text => None,
-        ValueType::Integer => text.parse::<i64>().ok().map(Value::from),
-        // A flag also takes numbers such as `.5` and `+5`, which JSON does not have.
-        ValueType::Number => json().or_else(|| text.parse::<f64>().ok().map(Value::from)),
-        _ => json(),
-    };
-    value.unwrap_or_else(|| text.into())
 }

@@ -8,7 +8,7 @@ use tidings::services::change_log::Followed;
 use tidings::services::{Health, PackedInstance};
 use tidings_server::acl::Resource;
 
-use crate::server::materialized::Incremental;
+use crate::server::caches::materialized::Incremental;
 use crate::server::{App, Caller};
 
 /// The instances of one service.

@@ -7,7 +7,7 @@ use axum::response::Response;
 use tidings_server::api::security::KeyStatus;
 
 use super::redaction;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json};
 
 pub(super) async fn keys(

@@ -9,11 +9,12 @@ use tidings::Error;
 use tidings::errors::CommandError;
 use tidings::kv::{Policy, Values};
 use tidings_server::api::keyspace::{Declaration, Keyspace};
+use tidings_server::health::room;
 use tidings_settings::duration;
 
-use crate::server::keys::Scope;
-use crate::server::query::Query;
-use crate::server::session::refused;
+use crate::server::caches::keys::Scope;
+use crate::server::message::query::Query;
+use crate::server::message::session::refused;
 use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// The largest body that is read.
@@ -27,7 +28,7 @@ pub(super) async fn list(
     let mut all = app.node.keyspaces().await?;
     all.retain(|(name, _)| caller.sees_keyspace(name));
 
-    let mut usages = app.node.query(|view, _| super::room::usage(view)).await?;
+    let mut usages = app.node.query(|view, _| room::usage(view)).await?;
     let records = Vec::from_iter(all.iter().map(|(name, policy)| {
         let mut usage = usages.remove(name).unwrap_or_default();
         super::redaction::writers(&caller, &mut usage);

@@ -8,7 +8,7 @@ use axum::response::Response;
 use tidings_server::acl::Resource;
 use tidings_server::api::leave::Removed;
 
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{self, ApiError, App, Caller, json};
 
 pub(super) async fn leave(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {

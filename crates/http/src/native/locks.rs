@@ -15,10 +15,10 @@ use tidings_server::acl::Resource;
 use tidings_server::api::consensus as api;
 use tokio::time::Instant;
 
-use crate::server::hurried::Hurried;
-use crate::server::kept::Kept;
-use crate::server::page::Page;
-use crate::server::query::Query;
+use crate::server::caches::kept::Kept;
+use crate::server::message::page::Page;
+use crate::server::message::query::Query;
+use crate::server::waiting::hurried::Hurried;
 use crate::server::{ApiError, App, Caller, Claim, Need, Routes, json};
 
 /// An answer that took several steps is reused this long for each step after the first.
@@ -31,6 +31,7 @@ type Recent = Kept<(String, usize), (Arc<api::Locks>, Instant), ANSWERS_MAX>;
 pub(super) fn routes() -> Routes {
     Routes::new()
         .get("/v1/tidings/consensus/locks", Need::AnyRight, Claim::Relayed, locks)
+        .taking("search limit")
         .sharing(Arc::new(Recent::new()))
 }
 

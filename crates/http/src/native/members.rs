@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use tidings::services::Health;
+use tidings::services::{Health, Host};
 use tidings::{Member, NodeId, Status};
 use tidings_proto::View;
 use tidings_proto::node::{Contact, Evidence, PastSuspicion, SuspicionLevel};
@@ -14,11 +14,13 @@ use tidings_server::acl::Resource;
 use tidings_server::api::members as api;
 use tidings_server::api::take_over::TakeOver;
 use tidings_server::checks::is_maintenance;
+use tidings_server::health::reports;
 
+use super::output::describe_check;
 use super::service_counts::unhealthy_hosts;
-use crate::server::page::Page;
-use crate::server::query::Query;
-use crate::server::samples::Probed;
+use crate::server::caches::samples::Probed;
+use crate::server::message::page::Page;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json, millis, releases};
 
 /// In the order of a list with a limit: trouble first.
@@ -42,6 +44,9 @@ pub(super) async fn members(
     query: Query,
 ) -> Result<Response, ApiError> {
     let (page, status, zone) = (Page::parse(&query)?, wanted_status(&query)?, query.text("zone"));
+    if query.has("external") {
+        return external_nodes(&app, &caller, &page, &query);
+    }
     let is_found = |member: &&Member| {
         caller.sees(Resource::Node, &member.name)
             && status.is_none_or(|status| member.status == status)
@@ -51,7 +56,7 @@ pub(super) async fn members(
     let members = app.node.members();
     let mut found: Vec<&Member> = members.iter().filter(is_found).collect();
     if !page.is_limited() {
-        return json(&with_releases(&app, &page.cut(found).0).await?, query.pretty());
+        return json(&with_releases(&app, &page.cut(found).0), query.pretty());
     }
     let unhealthy = unhealthy_hosts(&app);
     found.sort_by_cached_key(|member| {
@@ -67,7 +72,7 @@ pub(super) async fn members(
         .node
         .query(move |view, _| Vec::from_iter(ids.into_iter().map(|id| view.contact(id)?.rtt)))
         .await?;
-    let records = with_releases(&app, &listed).await?.into_iter().zip(round_trips);
+    let records = with_releases(&app, &listed).into_iter().zip(round_trips);
     let listed = listed.into_iter().zip(records).map(|(member, (record, rtt))| api::ListedMember {
         member: record,
         rtt_ms: rtt.map(millis),
@@ -76,9 +81,38 @@ pub(super) async fn members(
     Ok((headers, json(&Vec::from_iter(listed), query.pretty())?).into_response())
 }
 
-async fn with_releases(app: &App, members: &[&Member]) -> Result<Vec<api::Member>, ApiError> {
-    let pairs = members.iter().zip(releases::announced(&app.node, members).await?);
-    Ok(pairs.map(|(member, release)| api::Member::with_release(member, release)).collect())
+/// Those with trouble come first.
+fn external_nodes(
+    app: &App,
+    caller: &Caller,
+    page: &Page,
+    query: &Query,
+) -> Result<Response, ApiError> {
+    let mut found = app.catalog.external_hosts();
+    found.retain(|host| {
+        caller.sees(Resource::Node, &host.name)
+            && page.searcher().finds_member(&host.name, &host.address(), &host.tags)
+    });
+    found.sort_by_cached_key(|host| Reverse(worst_condition(app, caller, host.id)));
+    let (listed, headers) = page.cut(found);
+    let records = Vec::from_iter(listed.iter().map(|host| external_record(app, caller, host)));
+    Ok((headers, json(&records, query.pretty())?).into_response())
+}
+
+fn external_record(app: &App, caller: &Caller, host: &Host) -> api::ExternalNode {
+    api::ExternalNode {
+        name: host.name.clone(),
+        status: "external".to_owned(),
+        addr: host.address(),
+        tags: host.tags.clone(),
+        condition: worst_condition(app, caller, host.id).map(|worst| worst.as_str().to_owned()),
+        hosted: None,
+    }
+}
+
+fn with_releases(app: &App, members: &[&Member]) -> Vec<api::Member> {
+    let pairs = members.iter().zip(releases::announced(&app.node, members));
+    pairs.map(|(member, release)| api::Member::with_release(member, release)).collect()
 }
 
 fn duties(app: &App, caller: &Caller, id: NodeId, name: &str) -> api::Duties {
@@ -175,7 +209,13 @@ pub(super) async fn why(
     let sees = |name: &str| caller.sees(Resource::Node, name);
     let found = found.filter(|(_, why, _)| sees(&why.member.name));
     let Some((id, mut why, probed)) = found else {
-        return Err(ApiError::new(StatusCode::NOT_FOUND, format!("no member is named {node:?}")));
+        let external = query.has("external").then(|| app.catalog.external_host(&node)).flatten();
+        let host = external.filter(|host| sees(&host.name)).ok_or_else(|| {
+            ApiError::new(StatusCode::NOT_FOUND, format!("no member is named {node:?}"))
+        })?;
+        let hosted = Some(hosted(&app, &caller, host.id));
+        let record = api::ExternalNode { hosted, ..external_record(&app, &caller, &host) };
+        return json(&record, query.pretty());
     };
     why.evidence.iter_mut().for_each(|it| it.accusers.retain(|it| sees(&it.name)));
     let details = &mut why.details;
@@ -187,16 +227,47 @@ pub(super) async fn why(
             app.node.query(move |view, _| view.flaw_of(&*view.facts(id)?, view.now().wall_ms));
         details.uncertified = flaw.await?.map(|flaw| flaw.to_string());
     }
+    details.hosted = hosted(&app, &caller, id);
+    if why.member.status == Status::Alive.as_str() {
+        add_outputs(&app, id, &mut details.hosted).await;
+    }
+    json(&why, query.pretty())
+}
+
+fn hosted(app: &App, caller: &Caller, id: NodeId) -> api::Hosted {
     let mut instances = app.catalog.packed_on_node(id);
     instances.retain(|instance| caller.sees_instance(instance));
     instances.sort_by_key(|instance| Reverse(instance.health));
-    details.services_total = instances.len();
-    details.services.extend(instances.iter().take(SERVICES_MAX).map(|instance| api::Offer {
+    let services = instances.iter().take(SERVICES_MAX).map(|instance| api::Offer {
         name: instance.service.name().to_owned(),
         id: instance.id().to_owned(),
         status: instance.health.as_str().to_owned(),
-    }));
-    json(&why, query.pretty())
+    });
+    let mut checks = app.catalog.node_checks(id);
+    checks.sort_by_key(|check| Reverse(check.health));
+    api::Hosted {
+        checks: checks.iter().map(|check| describe_check(check, false)).collect(),
+        checks_error: None,
+        services: services.collect(),
+        services_total: instances.len(),
+    }
+}
+
+/// Only its own agent has the output of a check. It is asked if one does not pass.
+async fn add_outputs(app: &App, member: NodeId, hosted: &mut api::Hosted) {
+    if hosted.checks.iter().all(|check| check.status == Health::Passing.as_str()) {
+        return;
+    }
+    match reports::of_member(app, member).await {
+        Err(error) => hosted.checks_error = Some(error),
+        Ok(report) => {
+            for check in &mut hosted.checks {
+                if let Some(output) = report.outputs.get(&check.id).filter(|it| !it.is_empty()) {
+                    check.output.clone_from(output);
+                }
+            }
+        }
+    }
 }
 
 /// The journal begins with this process, so only the report of a peer dates an earlier failure.

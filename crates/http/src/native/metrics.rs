@@ -21,6 +21,7 @@ use tidings_proto::node::PaceStatus;
 use tidings_server::acl::Resource;
 use tidings_server::api::keyspace::KeyspaceUsage;
 use tidings_server::config::tokens::wrong;
+use tidings_server::health::room;
 use tidings_server::journal::AlarmRecord;
 use tidings_server::verdict::facts::Facts;
 use tidings_server::verdict::judge;
@@ -58,11 +59,11 @@ pub(super) async fn metrics(
     let sees_all = caller.line().is_some();
     let sees_keyspace = |name: &str| sees_all || caller.sees_keyspace(name);
     delays.retain(|(topic, _)| topic.strip_prefix("kv/").is_none_or(sees_keyspace));
-    let mut usages = app.node.query(|view, _| super::room::usage(view)).await?;
+    let mut usages = app.node.query(|view, _| room::usage(view)).await?;
     usages.retain(|name, _| sees_all || caller.sees_size_of(name));
     page.keyspaces(&usages);
     page.services(&services, |name| sees_all || caller.sees(Resource::Service, name));
-    page.verdict(&super::verdict::gather(&app, &services).await?);
+    page.verdict(&app.monitor.facts(services.facts()).await?);
     page.alarms(&app.journal.alarms());
     page.histograms(&delays);
     page.agent(&app);
@@ -129,7 +130,7 @@ fn gauges(view: &View<'_>) -> Vec<Gauge> {
             yes(view.writes_refused()),
         ),
     ];
-    if let Some(memory) = super::room::memory(view) {
+    if let Some(memory) = room::memory(view) {
         let help = "Memory that the process may use.";
         gauges.push(("tidings_memory_limit_bytes".into(), help, memory.limit_bytes as f64));
         let help = "Memory of all entries at which clients can add no keys.";
@@ -233,7 +234,7 @@ impl Page {
     }
 
     fn verdict(&mut self, facts: &Facts) {
-        let (verdict, help) = (judge(facts), "0 for ok, 1 for warning, 2 for critical.");
+        let (verdict, help) = (judge(facts), "Health status: 0 is ok, 1 warning, 2 critical.");
         self.gauge("tidings_verdict", help, f64::from(verdict.level as u8));
         for problem in &verdict.problems {
             let labels = vec![
@@ -284,12 +285,16 @@ impl Page {
             ("has_leader", "1 while this voter knows a leader.", u64::from(voter.has_leader)),
             ("term", "The Raft term, which rises with each election.", voter.term),
             ("last_position", "Position of the last entry in this voter's Raft log.", voter.last),
-            ("applied_position", "Position of the last entry that it has applied.", voter.applied),
+            (
+                "applied_position",
+                "Position of the last entry that was applied here.",
+                voter.applied,
+            ),
             ("voters", "Voters of the Raft log.", voter.voters),
             ("voters_silent", "On the leader: voters that do not answer.", voter.silent),
             ("keys", "Strong keys.", voter.keys),
             ("sessions", "Sessions.", voter.sessions),
-            ("state_bytes", "Size of strong keys and sessions, at most 256 MiB.", voter.bytes),
+            ("state_bytes", "Size of strong keys and sessions.", voter.bytes),
         ] {
             self.gauge(format!("tidings_consensus_{name}"), help, value as f64);
         }

@@ -10,17 +10,18 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tidings::services::last_known::BehindCut;
-use tidings::services::{Health, Instance};
+use tidings::services::{Check, Health, Instance};
 use tidings_server::api::services as api;
+use tidings_server::health::reports::{self, Outcome, Reports, Source};
 use tokio::task::JoinSet;
 
 use self::checkers::Panel;
-use super::reports::{self, Outcome, Reports, Source};
-use crate::server::body::json_body;
-use crate::server::budget::Footprint;
-use crate::server::page::Page;
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, chunks};
+use crate::server::message::body::json_body;
+use crate::server::message::chunks;
+use crate::server::message::page::Page;
+use crate::server::message::query::Query;
+use crate::server::request::budget::Footprint;
+use crate::server::{ApiError, App, Caller};
 
 /// Instances whose agents are asked. The others are listed without output.
 pub(super) const ASKED_MAX: usize = 32;
@@ -145,15 +146,7 @@ async fn outputs(app: &Arc<App>, sources: &[Source<'_>]) -> Vec<Outcome> {
 
 fn describe(instance: &Instance, history: bool) -> api::Instance {
     let (host, service) = (&instance.host, &instance.service);
-    let checks = host.checks.iter().chain(&service.checks).map(|check| api::Check {
-        id: check.id.clone(),
-        name: check.name.clone(),
-        status: check.health.as_str().to_owned(),
-        output: if check.output.is_empty() { &check.notes } else { &check.output }.clone(),
-        history: history.then(Vec::new),
-        checkers: Vec::new(),
-        advice: None,
-    });
+    let checks = host.checks.iter().chain(&service.checks).map(|it| describe_check(it, history));
     api::Instance {
         node: host.name.clone(),
         alive: host.alive,
@@ -166,6 +159,18 @@ fn describe(instance: &Instance, history: bool) -> api::Instance {
         status: instance.health().as_str().to_owned(),
         checks: checks.collect(),
         error: None,
+    }
+}
+
+pub(super) fn describe_check(check: &Check, history: bool) -> api::Check {
+    api::Check {
+        id: check.id.clone(),
+        name: check.name.clone(),
+        status: check.health.as_str().to_owned(),
+        output: if check.output.is_empty() { &check.notes } else { &check.output }.clone(),
+        history: history.then(Vec::new),
+        checkers: Vec::new(),
+        advice: None,
     }
 }
 

@@ -14,12 +14,12 @@ use tidings_proto::base::policy::is_reserved;
 use tidings_server::acl::Resource;
 use tidings_server::api::overview::{Overview, ServiceCounts, States, Zone};
 use tidings_server::api::status::Alarm;
+use tidings_server::health::readiness::why_not_ready;
 use tidings_server::os;
 use tidings_server::verdict::rows::Row;
 
-use super::ready::why_not_ready;
 use super::redaction;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json, millis};
 
 /// Zones that an answer lists. Those with trouble come first.
@@ -36,7 +36,7 @@ pub(super) async fn overview(
     }
     may_read?;
     let services = super::service_counts::ServiceCounts::of(&app);
-    let verdict = super::verdict::judged(&app, &services).await?;
+    let verdict = app.monitor.verdict(services.facts()).await?;
     let of_node = app.node.query(|view, _| of_node(view)).await?;
     let members = app.node.members();
     let (zones, zones_total) = zones(&caller, &members);
@@ -47,13 +47,15 @@ pub(super) async fn overview(
         version: env!("CARGO_PKG_VERSION"),
         now_ms: os::unix_ms(),
         acl: app.acl().is_some(),
+        manages: caller.rights().manages(),
         signatures: app.about.signs,
         members: states,
         zones,
         zones_total,
         verdict,
         services: ServiceCounts { total: services.total(), unhealthy: services.unhealthy },
-        consensus: super::consensus::summary(&app),
+        failing_checks: services.failing_checks,
+        consensus: tidings_server::health::log::summary(&app),
         strong_prefixes: super::consensus::open_prefixes(&app),
         ring: app.node.ring().current().is_some(),
         sites: app.node.sites().has_gateways(),
@@ -67,7 +69,7 @@ pub(super) async fn overview(
 /// What the dashboard needs to show keys and services to a token without `agent` read.
 async fn limited(app: &App, caller: &Caller) -> Result<serde_json::Value, ApiError> {
     let known = Overview {
-        consensus: super::consensus::summary(app),
+        consensus: tidings_server::health::log::summary(app),
         strong_prefixes: super::consensus::open_prefixes(app),
         ring: app.node.ring().current().is_some(),
         sites: app.node.sites().has_gateways(),
@@ -76,6 +78,7 @@ async fn limited(app: &App, caller: &Caller) -> Result<serde_json::Value, ApiErr
     Ok(json!({
         "limited": true,
         "acl": true,
+        "manages": caller.rights().manages(),
         "cluster": app.about.cluster,
         "name": known.name,
         "version": env!("CARGO_PKG_VERSION"),

@@ -19,15 +19,15 @@ use tidings_server::api::query::{Answer, Group, Missing, Progress, Results};
 use tidings_server::api::tag_pattern::TagPattern;
 use tokio::time::{Instant, Sleep};
 
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, body_within, json, millis, receipt};
+use crate::server::message::query::Query;
+use crate::server::message::receipt;
+use crate::server::{ApiError, App, Caller, body_within, json, millis};
 
 const PROGRESS_PERIOD: Duration = Duration::from_millis(300);
 /// Members that a line of progress names.
 const NAMED_MAX: usize = 3;
 const TAGS_MAX: usize = 16;
 const FILTERS: [&str; 3] = ["node", "tag", "service"];
-const OTHER_PARAMETERS: [&str; 4] = ["timeout", "progress", "pretty", "token"];
 
 pub(super) async fn ask(
     State(app): State<Arc<App>>,
@@ -62,12 +62,6 @@ pub(super) async fn ask(
 }
 
 fn described(name: &str, parameters: &Query) -> Result<queries::Query, ApiError> {
-    // A misspelt filter would run the query on all members.
-    let known = [&FILTERS[..], &OTHER_PARAMETERS].concat();
-    if let Some(unknown) = parameters.names().find(|name| !known.contains(&name.as_str())) {
-        let text = format!("parameter {unknown:?}: expected one of {}", known.join(", "));
-        return Err(ApiError::bad(text));
-    }
     if parameters.all("tag").count() > TAGS_MAX {
         return Err(ApiError::bad(format!("too many tags: expected at most {TAGS_MAX}")));
     }

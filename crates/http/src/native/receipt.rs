@@ -15,11 +15,11 @@ use tidings_proto::state::deletes::RecentDelete;
 use tidings_server::acl::Resource;
 use tidings_server::api::receipt::{Trace, TracedDelete, Waited};
 use tidings_server::api::writers::Writers;
+use tidings_server::health::readiness::ready;
 
-use super::ready::ready;
-use crate::server::keys::Scope;
-use crate::server::query::{Query, path_bytes};
-use crate::server::receipt::{ReceiptRequest, outcome, respond, timeout};
+use crate::server::caches::keys::Scope;
+use crate::server::message::query::{Query, path_bytes};
+use crate::server::message::receipt::{ReceiptRequest, outcome, respond, timeout};
 use crate::server::{ApiError, App, Caller};
 
 /// How long a request for agreement waits for a node that is joining, if it names no timeout.

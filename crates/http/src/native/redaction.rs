@@ -46,12 +46,13 @@ pub(super) fn verdict(caller: &Caller, mut verdict: Verdict) -> Verdict {
         let reporter = if problem.members.is_empty() { "This agent" } else { "A member" };
         nodes(caller, &mut problem.members);
 
-        let what = format!("{reporter} reports the problem `{}`.", problem.name);
+        let what = format!("{reporter} reports the problem {:?}.", problem.name.replace('_', " "));
         if verdict.summary == problem.headline() {
             verdict.summary.clone_from(&what);
         }
         problem.headline = problem.headline.as_ref().map(|_| what.clone());
         problem.what = what;
+        problem.subject = None;
         withhold(&mut problem.cost);
         problem.next = "Ask with a token that may read all of them.".to_owned();
     }

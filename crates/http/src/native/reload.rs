@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::reload::reloaded;
 use crate::server::{ApiError, App, json};
 

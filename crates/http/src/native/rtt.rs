@@ -10,7 +10,7 @@ use tidings_proto::View;
 use tidings_server::acl::Resource;
 use tidings_server::api::members::RoundTrip;
 
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json, millis};
 
 /// The round trip between a member and this node.

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidings::NodeId;
 use tidings::services::change_log::Followed;
-use tidings::services::{Health, PackedInstance};
+use tidings::services::{Check, Health, PackedInstance};
+use tidings::{NodeId, Status};
+use tidings_server::api::overview::FailingChecks;
 use tidings_server::checks::is_maintenance;
+use tidings_server::verdict::facts::Services;
 
 use crate::server::App;
-use crate::server::materialized::Incremental;
+use crate::server::caches::materialized::Incremental;
 
 /// Among many instances, a few always fail. Below this share, they are no problem of the verdict.
 const AILING_PERCENT_MIN: usize = 5;
@@ -31,6 +33,7 @@ pub(super) struct ServiceCounts {
     pub(super) ailing: Vec<String>,
     /// Services with an instance that does not pass, for whatever reason.
     pub(super) unhealthy: usize,
+    pub(super) failing_checks: FailingChecks,
 }
 
 /// What the counts need to know of one instance.
@@ -50,12 +53,24 @@ struct Tally {
 }
 
 impl ServiceCounts {
+    pub(super) fn facts(&self) -> Services {
+        Services {
+            total: self.total(),
+            unavailable: self.unavailable.clone(),
+            stranded: self.stranded,
+            ailing: self.ailing.clone(),
+            instances: self.instances.iter().sum(),
+            failing_checks: self.failing_checks,
+        }
+    }
+
     pub(super) fn of(app: &App) -> ServiceCounts {
+        let mut counts = ServiceCounts::default();
         with_tally(app, |tally| {
-            let mut counts = ServiceCounts::default();
             tally.services.iter().for_each(|(name, states)| counts.add(name, states));
-            counts
-        })
+        });
+        counts.failing_checks.nodes = ailing_nodes(app);
+        counts
     }
 
     pub(super) fn total(&self) -> usize {
@@ -87,6 +102,7 @@ impl ServiceCounts {
         let all: usize = instances.values().sum();
         let ailing: usize =
             instances.iter().filter(|(state, _)| state.ails()).map(|(_, count)| count).sum();
+        self.failing_checks.instances += ailing;
         if serves && ailing * 100 >= all * AILING_PERCENT_MIN {
             self.ailing.push(name.to_owned());
         }
@@ -96,6 +112,18 @@ impl ServiceCounts {
 /// The hosts with an instance that does not pass, in order.
 pub(super) fn unhealthy_hosts(app: &App) -> Vec<NodeId> {
     with_tally(app, |tally| tally.unhealthy.keys().copied().collect())
+}
+
+/// The live members and the external nodes of which an own check warns or fails.
+fn ailing_nodes(app: &App) -> usize {
+    let ails = |checks: &[Check]| {
+        checks.iter().any(|check| check.health != Health::Passing)
+            && !checks.iter().any(|check| is_maintenance(&check.id))
+    };
+    let members = app.node.members();
+    let live = members.iter().filter(|it| matches!(it.status, Status::Alive | Status::Suspect));
+    live.filter(|member| ails(&app.catalog.node_checks(member.id))).count()
+        + app.catalog.external_hosts_with(|host| ails(&host.checks)).len()
 }
 
 fn with_tally<R>(app: &App, read: impl FnOnce(&Tally) -> R) -> R {

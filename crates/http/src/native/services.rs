@@ -10,10 +10,12 @@ use tidings_server::acl::Resource;
 use tidings_server::api::services::ServiceSummary;
 
 use super::instance_counts::{self, InstanceCounts};
-use crate::server::blocking::{IndexKind, ReadResult, Wait};
-use crate::server::page::Page;
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, json, staleness, streamed};
+use crate::server::message::page::Page;
+use crate::server::message::query::Query;
+use crate::server::message::staleness;
+use crate::server::message::streamed;
+use crate::server::waiting::blocking::{IndexKind, ReadResult, Wait};
+use crate::server::{ApiError, App, Caller, json};
 
 /// `/v1/tidings/services`: all services with the number of instances by health. A blocking query
 /// waits for any change of a service, a check or a node.

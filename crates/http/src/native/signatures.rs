@@ -11,9 +11,10 @@ use tidings::signatures::{SignatureStatus, Signatures};
 use tidings_server::api::signatures as api;
 use tidings_server::backup::version::Version;
 
-use crate::server::keys::Scope;
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, body_within, guard, json};
+use crate::server::caches::keys::Scope;
+use crate::server::message::query::Query;
+use crate::server::request::guard;
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 /// Room for 16 MiB in base64, and for the JSON around 100,000 keys.
 const BODY_BYTES_MAX: usize = 32 << 20;

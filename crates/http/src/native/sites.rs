@@ -10,7 +10,7 @@ use tidings::sites::{Fault, PoolMember, SiteError};
 use tidings_server::acl::Resource::Operator;
 use tidings_server::api::sites::{Gateway, Site};
 
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Claim, Need, Routes, json, millis};
 
 pub(super) fn routes() -> Routes {

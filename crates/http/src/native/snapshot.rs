@@ -17,10 +17,11 @@ use tidings_server::backup::record::{Record, Selection};
 use tidings_server::backup::restore::{self, Halt, Mode};
 use tidings_server::backup::strong;
 
-use crate::server::budget::Footprint;
-use crate::server::listing::InUse;
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, body_within, chunks, json};
+use crate::server::caches::listing::InUse;
+use crate::server::message::chunks;
+use crate::server::message::query::Query;
+use crate::server::request::budget::Footprint;
+use crate::server::{ApiError, App, Caller, body_within, json};
 
 pub(super) async fn save(
     State(app): State<Arc<App>>,

@@ -1,4 +1,4 @@
-//! `/v1/tidings/status`: the state of this agent.
+//! `/v1/tidings/status` and `/v1/tidings/verdict`: the state of this agent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,22 +17,33 @@ use tidings_proto::membership::facts::PROTOCOL;
 use tidings_proto::node::PaceStatus;
 use tidings_proto::{ConnectionState, View};
 use tidings_server::api::status as api;
+use tidings_server::health::readiness::why_not_ready;
+use tidings_server::health::room;
 use tidings_server::{log, os};
 
-use super::ready::why_not_ready;
+use super::service_counts::ServiceCounts;
 use super::{overview, redaction};
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, json, millis, releases};
 
 /// The largest groups of members with equal state, which a status shows.
 const GROUPS_SHOWN: usize = 10;
+
+pub(super) async fn verdict(
+    State(app): State<Arc<App>>,
+    caller: Caller,
+    query: Query,
+) -> Result<Response, ApiError> {
+    let verdict = app.monitor.verdict(ServiceCounts::of(&app).facts()).await?;
+    json(&redaction::verdict(&caller, verdict), query.pretty())
+}
 
 pub(super) async fn status(
     State(app): State<Arc<App>>,
     caller: Caller,
     query: Query,
 ) -> Result<Response, ApiError> {
-    let verdict = Some(super::verdict::current(&app).await?);
+    let verdict = Some(app.monitor.verdict(ServiceCounts::of(&app).facts()).await?);
     let suppressed = app.node.members().iter().filter(|member| member.suppressed).count();
     let read = move |view: &View<'_>, stats: &Stats| {
         (of_node(view, stats, suppressed), stats.datagrams_sent, stats.datagrams_received)
@@ -55,10 +66,10 @@ pub(super) async fn status(
         http: app.about.http.map(|addr| addr.to_string()).or(https).unwrap_or_default(),
         dns: Some(app.about.dns.map_or_else(|| "off".to_owned(), |addr| addr.to_string())),
         files: app.restart.files.borrow().clone(),
-        data_dir: app.about.data_dir.clone(),
+        data_dir: app.about.data_dir.as_ref().map(|dir| dir.display().to_string()),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         protocol: Some(protocol(&app.node.members())),
-        consensus: super::consensus::summary(&app),
+        consensus: tidings_server::health::log::summary(&app),
         store: super::ring::summary(&app),
         pid: std::process::id(),
         uptime_ms: app.about.started.elapsed().as_millis() as u64,
@@ -99,8 +110,8 @@ fn of_node(view: &View<'_>, stats: &Stats, suppressed: usize) -> api::Status {
         status: me.status.as_str().to_owned(),
         incarnation: me.incarnation,
         tags: me.tags,
-        memory: super::room::memory(view),
-        usage: super::room::usage(view),
+        memory: room::memory(view),
+        usage: room::usage(view),
         members: api::MemberCounts { alive, failed, left, suppressed },
         entries: api::EntryCounts { live, deleted },
         tombstones: api::Tombstones {

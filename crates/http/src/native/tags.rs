@@ -10,8 +10,8 @@ use axum::response::{IntoResponse, Response};
 use tidings_server::tags::ChangeError;
 use tokio::time::timeout;
 
-use crate::server::publication::{CHANGE_WAIT, STALLED, unfinished};
-use crate::server::query::Query;
+use crate::server::message::query::Query;
+use crate::server::waiting::publication::{CHANGE_WAIT, STALLED, unfinished};
 use crate::server::{ApiError, App, body_within, json};
 
 /// The largest body that is read. The limits of the node are much lower.

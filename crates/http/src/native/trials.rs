@@ -9,8 +9,9 @@ use tidings::merge::{Kind, Operation};
 use tidings_server::api::flags::SetRequest;
 use tidings_settings::duration;
 
-use super::{aggregate, flags, keyspace, tags};
-use crate::server::{ApiError, value};
+use super::{aggregate, flags, keyspace, ofrep, tags};
+use crate::server::ApiError;
+use crate::server::message::value;
 
 type Trial = fn(&[u8]) -> Result<(), ApiError>;
 
@@ -29,6 +30,8 @@ const TRIALS: &[(&str, Trial)] = &[
 
 /// Gives the body to each reader, and returns the names of those that accept it. Panics on a fault.
 pub fn run(body: &[u8]) -> Vec<&'static str> {
+    // An evaluation takes nearly any object, so it is not among the names.
+    assert!(ofrep::check(body).err().is_none_or(|refusal| !refusal.error_details.is_empty()));
     let mut accepted = Vec::new();
     for (name, trial) in TRIALS {
         match trial(body) {

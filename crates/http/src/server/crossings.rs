@@ -4,8 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::http::StatusCode;
 use tidings::sites::Fault;
-use tokio::sync::watch;
-use tokio::time::Instant;
 
 #[derive(Default)]
 pub(crate) struct Crossings {
@@ -13,8 +11,6 @@ pub(crate) struct Crossings {
     pub(crate) forwarded: Outcomes,
     /// For other sites.
     pub(crate) answered: Outcomes,
-    /// When this gateway last refused a request, because too many were under way.
-    pub(crate) busy_at: watch::Sender<Option<Instant>>,
 }
 
 #[derive(Default)]

@@ -6,7 +6,7 @@ use tidings::errors::CommandError;
 use tidings::{Error, Node};
 use tidings_server::api::leave::Left;
 
-use super::{ApiError, App};
+use crate::server::{ApiError, App};
 
 /// Without `force`, the agent stays and answers 409 if a quorum would end with it. The work goes on
 /// if the client disconnects.
@@ -99,7 +99,7 @@ fn cost_for_log(left: tidings_consensus::service::Remainder) -> Option<String> {
 }
 
 async fn cost_for_store(node: &Node) -> Option<String> {
-    let reason = super::can_stop::store::obstacle(node, node.name()).await?.reason;
+    let reason = tidings_server::health::can_stop::store::obstacle(node, node.name()).await?.reason;
     Some(format!("{reason}; keep the data directory of this agent"))
 }
 

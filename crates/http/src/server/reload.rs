@@ -5,8 +5,8 @@ use tidings_server::api::reload::Reloaded;
 use tidings_server::failure::Failure;
 use tokio::sync::oneshot;
 
-use super::publication::all_published;
-use super::{ApiError, App};
+use crate::server::waiting::publication::all_published;
+use crate::server::{ApiError, App};
 
 /// A request for a reload. The agent's main loop answers one after another.
 pub struct ReloadRequest {
@@ -21,7 +21,9 @@ pub(crate) async fn reloaded(app: &App, force: bool) -> Result<Reloaded, ApiErro
     app.reloads.send(ReloadRequest { force, answer }).await.map_err(|_| ending())?;
     let reloaded = answered.await.map_err(|_| ending())?.map_err(|failure| match failure {
         Failure::Misuse(text) => ApiError::bad(text),
-        Failure::Failed(text) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text),
+        Failure::Failed(text) | Failure::Refused(_, text) => {
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, text)
+        }
         Failure::PipeClosed => ending(),
     })?;
     if reloaded.changed.iter().any(|key| key == "services") {

@@ -10,10 +10,11 @@ use axum::response::Response;
 use tidings_consensus::model::Age;
 use tidings_consensus::service::Consistency;
 
-use super::body::json_body;
-use super::budget::Footprint;
-use super::query::Query;
-use super::{ApiError, App, Claim, blocking};
+use crate::server::message::body::json_body;
+use crate::server::message::query::Query;
+use crate::server::request::budget::Footprint;
+use crate::server::waiting::blocking;
+use crate::server::{ApiError, App, Claim};
 
 /// The state of an agent that uses consensus. Any other one answers 501.
 pub(crate) struct UsingConsensus(pub(crate) Arc<App>);

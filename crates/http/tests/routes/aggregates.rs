@@ -25,3 +25,33 @@ fn invalid_contributions_are_refused_with_a_reason() {
     assert!(status == 400 && text.contains("withdraw it first"), "{status} {text}");
     assert_eq!(agent.get("/v1/tidings/aggregate/none").status, 404);
 }
+
+#[test]
+fn a_sum_does_not_jump_when_members_join_and_loses_a_number_after_its_ttl() {
+    use std::time::Duration;
+
+    use crate::support::sleep;
+
+    let start = |name: &str| Agent::start(name, &["--profile", "lan", "--join", "n0:7946"]);
+    let mut agents = Vec::from_iter((0..5).map(|n| start(&format!("n{n}"))));
+    for (agent, query) in agents.iter().zip(["", "", "", "", "?ttl=2m"]) {
+        let path = format!("/v1/tidings/aggregate/rps{query}");
+        assert_eq!(agent.put(&path, br#"{"value":100}"#).status, 200);
+    }
+    let sum = |at: &Agent| at.get("/v1/tidings/aggregate/rps").json()["sum"].as_f64().unwrap();
+    sleep(Duration::from_secs(10));
+
+    // Each wave comes at another point of an epoch.
+    for wave in 0..6 {
+        agents.extend((0..2).map(|n| start(&format!("w{wave}-{n}"))));
+        for _ in 0..41 {
+            sleep(Duration::from_millis(200));
+            let sums = Vec::from_iter(agents[..5].iter().map(sum));
+            assert!(sums.iter().all(|sum| (sum - 500.0).abs() < 25.0), "wave {wave}: {sums:?}");
+        }
+    }
+
+    sleep(Duration::from_secs(80));
+    assert!((sum(&agents[0]) - 400.0).abs() < 10.0);
+    assert_eq!(agents[0].put("/v1/tidings/aggregate/rps?ttl=0s", br#"{"value":1}"#).status, 400);
+}

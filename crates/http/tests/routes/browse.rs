@@ -21,7 +21,9 @@ pub(crate) fn names(agent: &Agent, query: &str) -> Vec<String> {
 #[test]
 fn folders_and_searches_are_listed_in_pages() {
     let a = &cluster(&["a"], &[])[0];
-    assert_eq!(page(a, ""), json!({ "items": [], "next": null, "warning": null }));
+    let empty = json!({ "items": [], "next": null, "warning": null,
+                        "may_write": true, "may_write_below": true });
+    assert_eq!(page(a, ""), empty);
     for key in ["a", "a.b", "a/", "a//x", "a/Web/1", "a/Web/2", "a0", "web", "z%FF"] {
         write(a, &format!("kv/kv/{key}"), "é".repeat(100).as_bytes());
     }

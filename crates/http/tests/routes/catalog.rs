@@ -83,6 +83,45 @@ fn parameters_select_and_each_selection_has_its_own_answer() {
 }
 
 #[test]
+fn a_filter_selects_the_same_before_and_after_an_instance_is_unpacked() {
+    let agent = Agent::start("a", &["--tag", "rack=r1"]);
+    let check = json!({ "TTL": "1h", "Status": "passing" });
+    let (tags, meta) = (json!(["eu"]), json!({ "v": "2" }));
+    register(
+        &agent,
+        &json!({ "Name": "web", "ID": "x", "Tags": tags, "Meta": meta, "Check": check }),
+    );
+    register(&agent, &json!({ "Name": "web", "ID": "y", "Check": { "TTL": "1h" } }));
+
+    let of_service =
+        "@ID==x, @Service==web, eu+in+@Tags, @Tags+is+empty, @Meta.v==2, @Meta+is+empty";
+    let of_check = "ServiceID==x, Node==a, ServiceName==web, eu+in+ServiceTags, Status==passing, \
+        CheckID==%22service:y%22";
+    let of_entry = of_service.replace('@', "Service.") + ", Node.Node==a, Node.Meta.rack==r1";
+    // The last field holds for all, but only an unpacked instance has it.
+    for (path, filters, always) in [
+        ("health/service/web", &*of_entry, "Service.Kind!=z"),
+        ("agent/services", &of_service.replace('@', ""), "Kind!=z"),
+        ("health/checks/web", of_check, "Notes!=z"),
+        ("health/state/any", of_check, "Notes!=z"),
+        ("agent/checks", of_check, "Notes!=z"),
+    ] {
+        for filter in filters.split(", ") {
+            let [found, others] = [filter, &format!("not+({filter})")].map(|filter| {
+                let found = get(&agent, &format!("{path}?filter={filter}"));
+                let unpacked = get(&agent, &format!("{path}?filter={filter}+and+{always}"));
+                assert_eq!(found, unpacked, "{path}: {filter}");
+                found
+            });
+            assert!(
+                found != others && found != json!([]) && found != json!({}),
+                "{path}: {filter}"
+            );
+        }
+    }
+}
+
+#[test]
 fn answers_have_outputs_addresses_and_the_fields_of_a_mesh() {
     let agent = Agent::start("a", &[]);
     let web = json!({

@@ -215,16 +215,16 @@ fn with_signatures_only_administrators_count_and_a_side_without_one_keeps_the_la
 }
 
 #[test]
-fn programs_and_older_agents_are_no_checkers_and_programs_see_the_results() {
+fn programs_are_no_checkers_and_see_the_results() {
     let database = Database::default();
     let agents = database.cluster(&["a"]);
     let node = |name| agents[0].network().node(name).join([&agents[0].gossip]);
-    let others = [node("old").release_tag("0.8.3".to_owned()), node("one"), node("two")];
+    let others = [node("one"), node("two")];
     let others = others.map(|other| block_on(other.start()).unwrap());
     eventually("they join", || agents[0].sees("two", "alive").then_some(()));
 
     put(&agents[0], "catalog/register", &registration("db-host", "critical"));
-    let found = || others[2].discover("db").healthy().instances();
+    let found = || others[1].discover("db").healthy().instances();
     eventually("a program finds it", || found().pop());
     assert_eq!(checkers(&agents[0]), ["a"]);
 }

@@ -65,3 +65,46 @@ fn a_stage_shows_the_failures_that_it_has_tolerated() {
     eventually("the failure counts", || (stage()["failed"] == 1).then_some(()));
     assert!(stage()["stopped"].is_null());
 }
+
+#[test]
+fn a_stage_stops_everywhere_when_its_service_turns_critical_and_for_nothing_else() {
+    use std::time::Duration;
+
+    use crate::support::sleep;
+
+    let start = |name| Agent::start(name, &["--profile", "lan", "--join", "a:7946"]);
+    let [a, b, c, mut idle] = ["a", "b", "c", "idle"].map(start);
+    let ask = |agent: &Agent, path: &str, body: &str| {
+        assert_eq!(agent.put(&format!("/v1/agent/{path}"), body.as_bytes()).status, 200);
+    };
+    let stage = json!({ "value": 2, "percent": 100, "service": "web", "tolerate": 40 });
+    assert_eq!(put(&a, "f", &json!({ "value": 1 })).0, 200);
+    let (status, text) = put(&a, "f/stage", &stage);
+    assert!(status == 409 && text.contains("no selected member runs"), "{text}");
+
+    for agent in [&a, &b, &c] {
+        let web = r#"{"Name":"web","Check":{"TTL":"1h","Status":"passing"}}"#;
+        ask(agent, "service/register", web);
+    }
+    sleep(Duration::from_secs(2));
+    assert_eq!(put(&a, "f/stage", &stage).0, 200);
+    let without_service = json!({ "value": 2, "percent": 100, "tolerate": 40 });
+    assert_eq!(put(&a, "f/stage", &without_service).0, 200);
+    sleep(Duration::from_secs(2));
+    let flags = || [&a, &b, &c].map(|agent| agent.get("/v1/tidings/flags/f").json());
+
+    idle.kill();
+    ask(&a, "service/maintenance/web?enable=true", "");
+    ask(&b, "check/fail/service:web", "");
+    sleep(Duration::from_secs(30));
+    for flag in flags() {
+        assert_eq!((&flag["value"], &flag["stage"]["failed"]), (&json!(2), &json!(1)), "{flag}");
+    }
+
+    ask(&c, "check/fail/service:web", "");
+    sleep(Duration::from_secs(2)); // two probe periods
+    for flag in flags() {
+        assert_eq!(flag["value"], 1);
+        assert_eq!(flag["stage"]["stopped"], json!(["web failed on 2 of 3 members, last c"]));
+    }
+}

@@ -23,7 +23,7 @@ fn the_watch_begins_with_a_snapshot_of_this_node() {
 #[test]
 fn the_watch_reports_events_keys_and_tags_in_the_expected_format() {
     let agent = Agent::start("a", &[]);
-    let mut all = agent.watch("");
+    let mut all = agent.watch("?types=member,event,key");
     let mut keys = agent.watch("?types=key");
     assert_eq!(all.event()["type"], "snapshot");
     assert_eq!(keys.event()["type"], "snapshot");

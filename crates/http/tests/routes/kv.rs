@@ -123,6 +123,31 @@ fn writes_of_one_version_at_two_agents_become_a_conflict() {
 
     let lost = || a.get("/v1/tidings/conflicts").json()[0]["value"].as_str().map(str::to_owned);
     assert_eq!(eventually("a lists the conflict", lost), "bG9zdA==");
+    eventually("a has the winner", || (kept_is_delete(&a) == false).then_some(()));
+    assert_eq!(a.put("/v1/kv/k", b"later").status, 200);
+    assert!(kept_is_delete(&a).is_null());
+}
+
+fn kept_is_delete(agent: &Agent) -> serde_json::Value {
+    agent.get("/v1/tidings/conflicts").json()[0]["kept_is_delete"].clone()
+}
+
+#[test]
+fn a_conflict_says_that_a_delete_has_won_also_after_a_later_write() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    b.wait_until_ready();
+    assert_eq!(a.put("/v1/tidings/kv/kv/k?receipt=all", b"old").status, 200);
+
+    a.network().partition(["a"]);
+    assert_eq!(a.put("/v1/kv/k", b"lost").status, 200);
+    sleep(Duration::from_millis(10));
+    assert_eq!(b.request("DELETE", "/v1/kv/k", b"").status, 200);
+    a.network().heal();
+
+    eventually("a knows the delete", || (kept_is_delete(&a) == true).then_some(()));
+    assert_eq!(a.put("/v1/kv/k", b"later").status, 200);
+    assert_eq!(kept_is_delete(&a), true);
 }
 
 #[test]

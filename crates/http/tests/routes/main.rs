@@ -24,6 +24,8 @@ mod expiry;
 mod external;
 mod external_checks;
 mod flags;
+#[path = "../../../tidy/tests/generated/mod.rs"]
+mod generated;
 mod guard;
 mod hashed;
 mod http;
@@ -33,12 +35,14 @@ mod kv;
 #[expect(dead_code)] // the tests of the core use the rest
 #[path = "../../../proto/tests/meter/mod.rs"]
 mod meter;
+mod ofrep;
 mod overload;
 mod overview;
 mod prepared;
 mod queries;
 mod receipts;
 mod rechecks;
+mod reference;
 mod registration;
 mod releases;
 mod rights;
@@ -55,3 +59,4 @@ mod traffic;
 mod values;
 mod verdict;
 mod voters;
+mod watch;

@@ -134,3 +134,60 @@ fn a_failure_from_before_the_start_of_an_agent_keeps_its_time() {
         assert!(event["at_ms"].as_u64().unwrap().abs_diff(failed_ms) < 5000, "{seen} {heard}");
     }
 }
+
+#[test]
+fn checks_that_are_too_few_for_a_problem_are_admitted_and_can_be_found() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip]);
+    let says = |end: &str| {
+        let summary = format!("All 2 members are alive, {end}.");
+        eventually(end, || {
+            let verdict = get(&a, "verdict");
+            (verdict["level"] == "ok" && verdict["cluster"]["summary"] == summary).then_some(())
+        });
+    };
+
+    assert_eq!(b.put("/v1/agent/check/register", br#"{"Name":"disk","TTL":"1h"}"#).status, 200);
+    assert_eq!(b.put("/v1/agent/check/fail/disk?note=full", b"").status, 200);
+    says("but 1 node has a check that does not pass");
+    for agent in [&a, &b] {
+        let check = json!({ "id": "disk", "name": "disk", "status": "critical", "output": "full" });
+        assert_eq!(get(agent, "why/b")["checks"], json!([check]));
+    }
+
+    for n in 0..25 {
+        register(&a, "web", &format!("web-{n}"), "v1", if n == 7 { "critical" } else { "passing" });
+    }
+    says("but 1 node and 1 of 25 service instances have a check that does not pass");
+    assert_eq!(get(&a, "overview")["failing_checks"], json!({ "instances": 1, "nodes": 1 }));
+
+    assert_eq!(b.put("/v1/agent/maintenance?enable=true", b"").status, 200);
+    says("but 1 of 25 service instances has a check that does not pass");
+    assert_eq!(a.put("/v1/agent/check/pass/service:web-7", b"").status, 200);
+    says("and the service is healthy");
+
+    b.pause();
+    assert!(get(&a, "why/b")["checks_error"].is_string());
+}
+
+#[test]
+fn external_nodes_are_listed_and_explained_only_on_request() {
+    let a = Agent::start("a", &[]);
+    for (node, status) in [("cache-host", "passing"), ("db-host", "critical")] {
+        let check = json!({ "Name": "power", "Status": status, "Output": "measured" });
+        let body = json!({ "Node": node, "Address": format!("{node}.test"), "Check": check });
+        assert_eq!(a.put("/v1/catalog/register", body.to_string().as_bytes()).status, 200);
+    }
+
+    let names = |query: &str| column(&get(&a, &format!("members?{query}")), "name");
+    assert_eq!(names(""), json!(["a"]));
+    assert_eq!(names("external"), json!(["db-host", "cache-host"]));
+    assert_eq!(names("external&search=CACHE-host.t"), json!(["cache-host"]));
+    assert_eq!(get(&a, "overview")["failing_checks"]["nodes"], 1);
+
+    assert_eq!(a.get("/v1/tidings/why/db-host").status, 404);
+    let node = get(&a, "why/db-host?external");
+    assert_eq!((&node["status"], &node["condition"]), (&json!("external"), &json!("critical")));
+    assert_eq!(column(&node["checks"], "output"), json!(["measured"]));
+    assert_eq!(get(&a, "why/a?external")["status"], "alive");
+}

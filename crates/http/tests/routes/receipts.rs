@@ -200,3 +200,17 @@ fn a_delete_names_its_member_only_to_those_who_may_see_that() {
         assert_eq!(trace["deletes"][0]["name"].as_str(), name);
     }
 }
+
+#[test]
+fn a_delete_gets_its_receipt_and_a_restore_takes_a_prefix() {
+    let agent = Agent::start("a", &[]);
+    let receipt = agent.put("/v1/tidings/kv/kv/k?receipt=all", b"v").json();
+    let snapshot = agent.get("/v1/tidings/snapshot").text();
+    let fields = |it: &Value| Vec::from_iter(it.as_object().unwrap().keys().cloned());
+    let delete = |query| agent.request("DELETE", &format!("/v1/tidings/kv/kv/k?{query}"), b"");
+    assert_eq!(delete("receipt=all&recurse").status, 400);
+    assert_eq!(fields(&delete("receipt=all").json()), fields(&receipt));
+
+    let restored = agent.put("/v1/tidings/snapshot?keyspace=kv&prefix=k", snapshot.as_bytes());
+    assert_eq!(restored.json()["restored"], 1);
+}

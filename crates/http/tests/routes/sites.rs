@@ -17,8 +17,8 @@ use tempfile::TempDir;
 use crate::support::{Agent, Instant, eventually, private_file, sleep};
 
 /// Each site has a gateway and a member. The member of `west` offers `web` and `db`.
-struct Sites {
-    east_gateway: Agent,
+pub(crate) struct Sites {
+    pub(crate) east_gateway: Agent,
     east: Agent,
     west_gateway: Agent,
     west: Agent,
@@ -27,17 +27,17 @@ struct Sites {
 
 /// How a site differs from the defaults.
 #[derive(Clone, Copy, Default)]
-struct Site<'a> {
+pub(crate) struct Site<'a> {
     /// Lines in the file of its gateway.
-    settings: &'a str,
-    flags: &'a [&'a str],
-    acl: Option<&'a str>,
+    pub(crate) settings: &'a str,
+    pub(crate) flags: &'a [&'a str],
+    pub(crate) acl: Option<&'a str>,
 }
 
 const WRITABLE: Site = Site { settings: "wan_access = 'write'", flags: &[], acl: None };
 
 impl Sites {
-    fn start(east: Site<'_>, west: Site<'_>) -> Sites {
+    pub(crate) fn start(east: Site<'_>, west: Site<'_>) -> Sites {
         let dirs = tempfile::tempdir().unwrap();
         let west_gateway = west.gateway("wg", "west", &dirs, &[]);
         let west = west.agent("w", &["--datacenter", "west", "--join", &west_gateway.gossip]);

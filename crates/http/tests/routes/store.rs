@@ -11,14 +11,14 @@ use crate::support::{Agent, Answer, eventually, sleep};
 use crate::voters::Voters;
 
 /// The only voter, `a`, which keeps no keys, and the directories of the agents that do.
-struct Cluster {
+pub(crate) struct Cluster {
     voters: Voters,
     dir: TempDir,
 }
 
 impl Cluster {
     /// Starts the members, and commits the first layout.
-    fn with<const N: usize>(names: [&str; N]) -> (Cluster, [Agent; N]) {
+    pub(crate) fn with<const N: usize>(names: [&str; N]) -> (Cluster, [Agent; N]) {
         let cluster = Cluster { voters: Voters::found(1, &[]), dir: tempfile::tempdir().unwrap() };
         let members = names.map(|name| cluster.offer(name));
         let committed = cluster.agent().put("/v1/tidings/ring/commit", b"");
@@ -29,7 +29,7 @@ impl Cluster {
         (cluster, members)
     }
 
-    fn agent(&self) -> &Agent {
+    pub(crate) fn agent(&self) -> &Agent {
         &self.voters.agents[0]
     }
 
@@ -234,9 +234,7 @@ fn no_commit_makes_the_store_weaker() {
         assert_eq!(cluster.agent().put(&format!("{RING}/commit?{query}"), b"").status, 400);
     }
 
-    // A backup that release 0.8 takes records these.
-    let ring = cluster.agent().get(RING).json();
-    assert_eq!([&ring["ordering"], &ring["linearizable"]], [true, true]);
+    assert_eq!(cluster.agent().get(RING).json()["linearizable"], true);
 }
 
 /// The owners have virtual clocks, far from that of this process.

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use tidings_proto::base::rng::Rng;
-use tidings_proto::io::{MemberChange, Status};
+use tidings_proto::io::MemberChange;
 use tidings_proto::{Config, Time};
 use tidings_sim::statistics::{deviation, mean};
 use tidings_sim::work::Work;
@@ -264,7 +264,7 @@ fn die_silently(world: &mut World, victim: usize, found: &mut AlarmCounts) {
 
 fn considers_failed(world: &World, host: usize, victim: usize) -> bool {
     let member = world.view(host).member_by_id(world.id(victim));
-    member.is_none_or(|m| !matches!(m.status, Status::Alive | Status::Suspect))
+    member.is_none_or(|m| !m.status.is_live())
 }
 
 // Rows.

@@ -364,7 +364,7 @@ fn curves(work: &Work<'_>, table: &mut Table) {
     });
 }
 
-/// The recurrence of the means. `docs/operating/simulator.md` explains it.
+/// The recurrence of the means. `bench/experiments/plan.md` explains it.
 fn mean_field(setting: &Setting, rounds: usize) -> Vec<f64> {
     let (others, fanout) = ((setting.nodes - 1) as f64, f64::from(setting.fanout));
     let arrives = 1.0 - setting.loss;

@@ -1,6 +1,6 @@
-//! Reads the text of a question from the manual, so that the program and the page cannot differ.
+//! Reads the text of a question from its page, so that the program and the page cannot differ.
 
-const PAGE: &str = include_str!("../../../../docs/concepts/questions.md");
+const PAGE: &str = include_str!("../../../../bench/experiments/twenty-questions.md");
 
 /// The section of a question as plain text. Each item of a list is a paragraph that begins with
 /// `- `.
@@ -19,7 +19,7 @@ impl QuestionText {
         let heading = format!("## {number}. ");
         let mut lines = PAGE.lines();
         let asked = lines.find_map(|line| line.strip_prefix(&heading));
-        let asked = asked.expect("the manual has each question");
+        let asked = asked.expect("the page has each question");
 
         let mut paragraphs = paragraphs(lines.take_while(|line| !line.starts_with("```")));
         let common_answer = after_label("Common answer: ", &paragraphs.remove(0));
@@ -49,5 +49,5 @@ fn paragraphs<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
 
 fn after_label(label: &str, paragraph: &str) -> String {
     let text = paragraph.strip_prefix(label);
-    text.unwrap_or_else(|| panic!("the manual has {label:?} before {paragraph:?}")).to_owned()
+    text.unwrap_or_else(|| panic!("the page has {label:?} before {paragraph:?}")).to_owned()
 }

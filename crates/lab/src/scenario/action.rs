@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidings_sim::network::Conditions;
 
 use super::document::{Entry, Item, ScenarioError, Section, Value};
+use super::keys::{self, Key, VERBS, Verb};
 use super::network;
 use super::selection::{Roster, Selection};
 use super::value::{self, DURATION, PROBABILITY};
@@ -166,52 +167,7 @@ pub enum Lie {
     Incarnations,
 }
 
-const COMMON: [&str; 4] = ["t", "for", "every", "until"];
-
-/// Each action with its other keys, and whether it can be undone after a time.
-const VERBS: [(&str, &[&str], bool); 26] = [
-    ("write", &["value", "bytes", "by", "keyspace"], false),
-    ("delete", &["by", "keyspace"], false),
-    ("read", &["by", "keyspace"], false),
-    ("event", &["payload", "by"], false),
-    ("tag", &["by"], false),
-    ("crash", &[], true),
-    ("destroy", &[], true),
-    ("restart", &[], false),
-    ("leave", &[], true),
-    ("join", &[], false),
-    ("pause", &[], true),
-    ("suspend", &[], true),
-    ("resume", &[], false),
-    ("slow", &["service"], true),
-    ("clock", &["step", "skew", "drift_ppm"], true),
-    ("disk_fails", &[], true),
-    ("split", &[], true),
-    ("cut", &["to", "both", "only"], true),
-    ("lossy", &["sent", "received"], true),
-    ("network", &[], true),
-    ("heal", &[], false),
-    ("churn", &["rate", "down"], true),
-    ("offer", &["instances"], false),
-    ("deploy", &["by"], false),
-    ("replace", &["ends"], false),
-    ("withhold", &[], true),
-];
-/// Separate, because its name is not a verb.
-const LIAR: (&str, &[&str], bool) = ("liar", &["does", "rate", "victims"], true);
-
-/// Every key of `[[at]]`: the common ones, the actions, and their options.
-pub(super) fn keys() -> Vec<&'static str> {
-    let verbs = || VERBS.iter().chain([&LIAR]);
-    let mut keys = COMMON.to_vec();
-    keys.extend(verbs().map(|verb| verb.0));
-    for option in verbs().flat_map(|verb| verb.1) {
-        if !keys.contains(option) {
-            keys.push(option);
-        }
-    }
-    keys
-}
+const COMMON: [&str; keys::TIMING.len()] = keys::names(&keys::TIMING);
 
 /// The maximum number of repetitions. More are probably a wrong unit.
 const FIRINGS_MAX: u128 = 100_000;
@@ -235,11 +191,9 @@ pub fn read(
     let Value::Table(entries) = &item.value else {
         return refuse(item.line, "at: expected [[at]] tables".to_owned());
     };
-    let verbs = || VERBS.iter().chain([&LIAR]);
-    let mut said = entries.iter().filter_map(|e| verbs().find(|v| v.0 == e.key));
-    let Some(&(verb, options, undone)) = said.next() else {
-        let known: Vec<&str> = verbs().map(|v| v.0).collect();
-        let known = known.join(", ");
+    let mut said = entries.iter().filter_map(|e| VERBS.iter().find(|v| v.key.name == e.key));
+    let Some(&Verb { key: Key { name: verb, .. }, options, can_be_undone }) = said.next() else {
+        let known = VERBS.map(|v| v.key.name).join(", ");
         let found = entries.iter().find(|e| !COMMON.contains(&e.key.as_str()));
         let (line, found) = match found {
             Some(e) => (e.line, format!("unknown key {:?} in [[at]]", e.key)),
@@ -247,13 +201,14 @@ pub fn read(
         };
         return refuse(line, format!("{found}: expected t and one of {known}"));
     };
-    if let Some((second, _, _)) = said.next() {
+    if let Some(second) = said.next().map(|v| v.key.name) {
         return refuse(
             item.line,
             format!("{verb} and {second} in one [[at]]: expected one of them"),
         );
     }
-    let keys: Vec<&str> = COMMON.into_iter().chain([verb]).chain(options.iter().copied()).collect();
+    let options = options.iter().map(|key| key.name);
+    let keys: Vec<&str> = COMMON.into_iter().chain([verb]).chain(options).collect();
     let section = Section::new(top.document, item, "at.", &keys)?;
     let action = Action {
         line: item.line,
@@ -264,7 +219,7 @@ pub fn read(
         until: section.optional("until", DURATION, value::duration)?.unwrap_or(context.duration),
         what: what(&section, verb, context)?,
     };
-    check_times(&section, &action, undone, context.duration)?;
+    check_times(&section, &action, can_be_undone, context.duration)?;
     Ok(action)
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tidings_settings::duration;
 
 use super::document::{ScenarioError, Section};
+use super::keys;
 use super::outcome::Summary;
 use super::value::{self, DURATION};
 
@@ -33,31 +34,7 @@ pub struct ExpectationResult {
 }
 
 pub(super) const LOOKUPS: &str = "out_of_lookups_within";
-pub(super) const KEYS: [&str; 23] = [
-    "equal_within",
-    "detected_by_one_within",
-    "detected_by_all_within",
-    LOOKUPS,
-    "undetected",
-    "convergence_p99",
-    "convergence_max",
-    "unreached",
-    "false_deaths",
-    "paused_declared_failed",
-    "partitioned_declared_failed",
-    "lost_writes",
-    "stale_reads",
-    "violations",
-    "members_at_end",
-    "bytes_per_node_second",
-    "inbound_max_over_mean",
-    "requests_served_max",
-    "bytes_served_max",
-    "bytes_per_change_and_node",
-    "bytes_per_change_between_regions",
-    "services_outdated",
-    "dead_services_within",
-];
+const KEYS: [&str; keys::EXPECT.len()] = keys::names(&keys::EXPECT);
 
 const NO_CHANGE: &str = "no service has changed";
 const NO_SERVICES: &str = "no node offers services";

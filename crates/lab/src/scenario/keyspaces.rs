@@ -7,9 +7,10 @@ use tidings_proto::base::policy::{Mode, Policy, Values, is_reserved};
 use tidings_proto::limits::KEYSPACE_BYTES_MAX;
 
 use super::document::{Entry, ScenarioError, Section, Value};
+use super::keys;
 use super::value;
 
-pub(super) const KEYS: [&str; 3] = ["kind", "mode", "hot"];
+const KEYS: [&str; keys::KEYSPACE.len()] = keys::names(&keys::KEYSPACE);
 
 /// The declared keyspaces, by name.
 pub(super) fn read(top: &Section<'_>) -> Result<BTreeMap<String, Policy>, ScenarioError> {

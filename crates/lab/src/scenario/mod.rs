@@ -3,6 +3,7 @@
 //! | module | contains |
 //! |---|---|
 //! | [`document`] | TOML with line numbers for errors |
+//! | [`keys`] | the keys that a file may have, and their meaning |
 //! | [`value`] | the values that keys accept |
 //! | [`nodes`] | the nodes: groups, profiles, settings, versions |
 //! | `signatures` | whether they sign |
@@ -31,6 +32,7 @@ pub mod expect;
 mod fleet;
 pub mod hints;
 mod history;
+pub mod keys;
 mod keyspaces;
 mod liar;
 mod lookups;
@@ -104,64 +106,10 @@ pub enum Start {
     Join { every: Duration },
 }
 
-pub const TOP_KEYS: [&str; 20] = [
-    "seed",
-    "nodes",
-    "profile",
-    "config",
-    "settings",
-    "durable",
-    "signatures",
-    "keyspaces",
-    "start",
-    "join_every",
-    "join_through",
-    "duration",
-    "sample",
-    "record",
-    "checks",
-    "network",
-    "at",
-    "expect",
-    "remedy",
-    "sweep",
-];
-
-const NETWORK_KEYS: [&str; 13] = [
-    "latency",
-    "loss",
-    "duplication",
-    "reordering",
-    "reordered_by",
-    "corruption",
-    "stream_bytes_per_second",
-    "region",
-    "one_way",
-    "jitter",
-    "stretch",
-    "unreachable",
-    "disk_latency",
-];
-
-const REGION_KEYS: [&str; 2] = ["name", "at"];
-const SWEEP_KEYS: [&str; 2] = ["seeds", "grid"];
-
-/// Every key that a scenario file may have, with the names of the guide: `network.loss`,
-/// `at.write`.
-pub fn keys() -> Vec<String> {
-    let within = |table: &str, keys: &[&str]| -> Vec<String> {
-        keys.iter().map(|key| format!("{table}.{key}")).collect()
-    };
-    let mut keys: Vec<String> = TOP_KEYS.iter().map(|key| (*key).to_owned()).collect();
-    keys.extend(within("network", &NETWORK_KEYS));
-    keys.extend(within("network.region", &REGION_KEYS));
-    keys.extend(within("nodes", &nodes::GROUP_KEYS));
-    keys.extend(within("keyspaces.NAME", &keyspaces::KEYS));
-    keys.extend(within("at", &action::keys()));
-    keys.extend(within("expect", &expect::KEYS));
-    keys.extend(within("sweep", &SWEEP_KEYS));
-    keys
-}
+pub const TOP_KEYS: [&str; keys::TOP.len()] = keys::names(&keys::TOP);
+const NETWORK_KEYS: [&str; keys::NETWORK.len()] = keys::names(&keys::NETWORK);
+const REGION_KEYS: [&str; keys::REGION.len()] = keys::names(&keys::REGION);
+const SWEEP_KEYS: [&str; keys::SWEEP.len()] = keys::names(&keys::SWEEP);
 
 const DAY: Duration = Duration::from_secs(86_400);
 

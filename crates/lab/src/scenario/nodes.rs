@@ -8,6 +8,7 @@ use tidings_settings as setting;
 use tidings_sim::wire_version::WireVersion;
 
 use super::document::{Item, ScenarioError, Section, Value};
+use super::keys;
 use super::network::RegionMap;
 use super::selection::Roster;
 use super::value;
@@ -36,10 +37,7 @@ pub struct NodeSpecs {
 /// The memory of most machines is not enough for more, because each node knows all others.
 pub const NODES_MAX: u64 = 20_000;
 
-pub(super) const GROUP_KEYS: [&str; 10] = [
-    "name", "count", "profile", "config", "settings", "tags", "region", "version", "durable",
-    "later",
-];
+const GROUP_KEYS: [&str; keys::GROUP.len()] = keys::names(&keys::GROUP);
 
 const NODES: &str = "a number of nodes from 1 to 20000, or [[nodes]] groups";
 

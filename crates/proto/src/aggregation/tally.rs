@@ -12,6 +12,9 @@ use crate::base::time::Time;
 use crate::io::Contribution;
 use crate::limits::AGGREGATE_PEERS_MAX;
 
+/// A cluster that never stops growing still gets a result after this many epochs.
+const SKIPPED_MAX: u32 = 10;
+
 /// The result of an aggregate, as one node knows it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
@@ -66,11 +69,19 @@ impl Outcome {
 #[derive(Clone, Debug)]
 pub struct Tally {
     own: Option<Contribution>,
+    /// When the contribution was set, and how long it counts.
+    lifetime: Option<(Time, Duration)>,
     epoch: u64,
     began: Time,
+    /// The number of members in the first round of the epoch.
+    population: usize,
+    /// The epochs in a row whose result was not used.
+    skipped: u32,
     rounds: u32,
     /// Whether the result of the epoch is final. The node still answers peers.
     closed: bool,
+    /// Whether the epoch before had a contribution. If this one has none, the others must learn that.
+    follows_result: bool,
     parts: BTreeMap<Component, Averaging>,
     low: Option<Extreme>,
     high: Option<Extreme>,
@@ -88,10 +99,14 @@ impl Tally {
     pub fn new(own: Option<Contribution>, epoch: u64, me: NodeId, now: Time) -> Tally {
         let mut tally = Tally {
             own,
+            lifetime: None,
             epoch,
             began: now,
+            population: 0,
+            skipped: 0,
             rounds: 0,
             closed: false,
+            follows_result: false,
             parts: BTreeMap::new(),
             low: None,
             high: None,
@@ -108,7 +123,12 @@ impl Tally {
 
     /// Changes the contribution from the next epoch on.
     pub fn contribute(&mut self, own: Option<Contribution>) {
-        self.own = own;
+        (self.own, self.lifetime) = (own, None);
+    }
+
+    /// Withdraws the present contribution after this time.
+    pub fn limit(&mut self, lifetime: Duration, now: Time) {
+        self.lifetime = Some((now, lifetime));
     }
 
     pub fn epoch(&self) -> u64 {
@@ -133,15 +153,30 @@ impl Tally {
         if std::mem::replace(&mut self.closed, true) {
             return;
         }
+        if self.low.is_none() {
+            self.last = None;
+            return;
+        }
+        // The sum is the mean times the population, and the mean lacks members that came late.
+        let has_grown = 100 * population > 101 * self.population;
+        if has_grown && self.last.is_some() && self.skipped < SKIPPED_MAX {
+            self.skipped += 1;
+            return;
+        }
+        self.skipped = 0;
         let outcome = Outcome { settled: true, ..self.estimate(population, now) };
         self.last = Some((outcome, self.began));
     }
 
     fn begin(&mut self, epoch: u64, me: NodeId, now: Time) {
+        if self.lifetime.is_some_and(|(set, lifetime)| now.since(set) >= lifetime) {
+            self.own = None;
+        }
         self.epoch = epoch;
         self.began = now;
         self.rounds = 0;
         self.closed = false;
+        self.follows_result = self.low.is_some();
         self.gaps = [f64::INFINITY; 3];
         self.parts.clear();
         let own = self.own.map(|own| Extreme { value: own.value, who: me });
@@ -162,13 +197,25 @@ impl Tally {
         if self.rounds >= rounds_of_epoch(population) {
             return false;
         }
+        if self.rounds == 0 {
+            self.population = population;
+        }
         self.rounds += 1;
         true
     }
 
-    /// Whether the node has to exchange values: there is a contribution, and the epoch is not over.
+    /// Whether this node has to start the next epoch. Of the last numbers, the smallest does that.
+    pub fn goes_on(&self, me: NodeId) -> bool {
+        self.own.is_some() || self.low.is_some_and(|low| low.who == me)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.low.is_none() && self.last.is_none()
+    }
+
+    /// Whether the node has to exchange values.
     pub fn is_in_progress(&self) -> bool {
-        self.low.is_some() && !self.closed
+        (self.low.is_some() || self.follows_result) && !self.closed
     }
 
     pub fn parts(&self) -> impl Iterator<Item = Component> + '_ {

@@ -491,6 +491,10 @@ impl Comparison {
         Ok(self.advance(self.validity.and(served), Some(sums), own))
     }
 
+    /// Narrows the difference down with the peer's last answer, and exchanges what has been found.
+    ///
+    /// A walk through Merkle trees descends only where the hashes differ. Each call either ends the
+    /// comparison or sends one request, of which there is a limited number.
     fn advance(
         &mut self,
         validity: Result<(), InvalidPeerData>,

@@ -80,6 +80,10 @@ pub struct Share {
     /// The share of the included members that may fail without stopping the stage, in hundredths of
     /// a percent: 0 to 5,000.
     pub tolerated_points: u16,
+    /// If set, agents stop the stage when this service fails, and failed members alone do not. This
+    /// exists for the agent, so any release may change it.
+    #[doc(hidden)]
+    pub service: Option<String>,
 }
 
 impl Share {
@@ -90,7 +94,8 @@ impl Share {
 
     /// This percentage of all members. A stage is refused unless it is between 0.01 and 100.
     pub fn percent(percent: f64) -> Share {
-        Share { basis_points: (percent * 100.0).round() as u16, zone: None, tolerated_points: 0 }
+        let basis_points = (percent * 100.0).round() as u16;
+        Share { basis_points, zone: None, tolerated_points: 0, service: None }
     }
 
     /// Restricts the share to the members of one zone.
@@ -104,6 +109,12 @@ impl Share {
     #[must_use]
     pub fn tolerating(self, percent: f64) -> Share {
         Share { tolerated_points: (percent * 100.0).round() as u16, ..self }
+    }
+
+    /// How many of so many members may fail.
+    #[doc(hidden)]
+    pub fn tolerated(&self, members: usize) -> usize {
+        members * usize::from(self.tolerated_points) / usize::from(Share::ALL_POINTS)
     }
 }
 

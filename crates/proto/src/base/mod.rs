@@ -5,9 +5,11 @@ pub mod context;
 pub mod flag;
 pub mod hash;
 pub mod id;
+pub mod limited;
 pub mod operation;
 pub mod policy;
 pub mod rng;
+pub mod searched;
 pub mod session;
 #[doc(hidden)]
 pub mod shares;

@@ -10,6 +10,7 @@ use super::Receipted;
 use super::one_line;
 use crate::base::clocks::Dot;
 use crate::base::flag::FlagRefused;
+use crate::base::limited;
 use crate::base::operation::OperationError;
 use crate::base::token::Token;
 use crate::config::ConfigError;
@@ -578,12 +579,16 @@ impl std::error::Error for CommandError {}
 /// A limit of the state comes with its remedy.
 fn put_full(f: &mut fmt::Formatter<'_>, what: &str, max: usize) -> fmt::Result {
     let remedy = match what {
-        "state bytes" => ": delete what you do not need, or raise `state_bytes_max` on all members",
-        "keyspace bytes" => {
+        limited::STATE_BYTES => {
+            ": delete what you do not need, or raise `state_bytes_max` on all members"
+        }
+        limited::KEYSPACE_BYTES => {
             ": delete what you do not need, or raise `keyspace_bytes_max` on all members"
         }
-        "bytes of memory" => ": delete what you do not need, or give the agent more memory",
-        "entries" => ": delete what you do not need, and wait until the deletes are collected",
+        limited::MEMORY => ": delete what you do not need, or give the agent more memory",
+        limited::ENTRIES => {
+            ": delete what you do not need, and wait until the deletes are collected"
+        }
         _ => "",
     };
     write!(f, "limit of {max} {what} reached{remedy}")

@@ -64,7 +64,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// What travels, and what the accuser signs. Release 0.8 rejects any further code, so an
+    /// What travels, and what the accuser signs. Release 0.9 rejects any further code, so an
     /// accusation marks `Unanswered` in a field of its own.
     pub fn code(self) -> u8 {
         match self {

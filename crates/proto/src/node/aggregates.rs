@@ -64,11 +64,11 @@ impl Aggregates {
 
     /// The current estimate of an aggregate.
     pub(crate) fn outcome(&self, name: &str, population: usize, now: Time) -> Option<Outcome> {
-        Some(self.tallies.get(name)?.outcome(population, now))
+        Some(self.tallies.get(name).filter(|tally| !tally.is_empty())?.outcome(population, now))
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.tallies.keys().map(|name| &**name)
+        self.tallies.iter().filter(|(_, tally)| !tally.is_empty()).map(|(name, _)| &**name)
     }
 }
 
@@ -115,6 +115,15 @@ impl AggregatesCx<'_> {
             Reply::Done
         });
         self.env.reply(command, result);
+    }
+
+    pub(crate) fn limit(&mut self, name: &str, own: Contribution, lifetime: Duration) {
+        // After a refusal, an earlier value still counts, and keeps its own lifetime.
+        if let Some(tally) = self.aggregates.tallies.get_mut(name)
+            && tally.own() == Some(own)
+        {
+            tally.limit(lifetime, self.env.now.mono);
+        }
     }
 
     fn may_contribute(&self, name: &str, own: Option<Contribution>) -> Result<(), CommandError> {
@@ -165,7 +174,7 @@ impl AggregatesCx<'_> {
         if tally.round(population) {
             return true;
         }
-        if tally.own().is_some() {
+        if tally.goes_on(self.env.id) {
             tally.next(tally.epoch() + 1, self.env.id, population, now);
             return true;
         }

@@ -7,6 +7,7 @@ use super::Node;
 use super::env::requests::PendingRequest;
 use super::replica::requests::SyncRequest;
 use crate::base::id::NodeId;
+use crate::base::limited;
 use crate::base::time::Time;
 use crate::flow::SYNC_TIMEOUT;
 use crate::flow::transfer::longest_time;
@@ -128,7 +129,7 @@ impl Node {
         // Without this limit, a peer could fill all memory with one response.
         let max = self.env.config.state_bytes_max;
         if first.total_bytes > max.saturating_add(LONG_RESPONSES_BYTES_MAX) as u64 {
-            self.env.alarm(Alarm::Full { what: "state bytes", max });
+            self.env.alarm(Alarm::Full { what: limited::STATE_BYTES, max });
             return None;
         }
 

@@ -70,7 +70,7 @@ use crate::base::policy::LOGS;
 use crate::base::time::{Now, Time};
 use crate::config::Config;
 use crate::detection::connection::WitnessKind;
-use crate::io::{Alarm, CommandError, Event, Input, Outbox, Output, Stats};
+use crate::io::{Alarm, CommandError, Contribution, Event, Input, Outbox, Output, Stats};
 use crate::membership::facts::{FactStore, Facts};
 use crate::membership::known::Known;
 use crate::membership::record::{Precedence, Standing, record_checksum};
@@ -356,6 +356,12 @@ impl Node {
         self.with_signed(|signed| signed.store_all());
         self.replica().flush_disk(true);
         std::mem::swap(&mut self.env.out, out);
+    }
+
+    /// Withdraws this contribution after `lifetime`, unless another one replaces it. Call this right
+    /// after the [`Command::Contribute`](crate::io::Command::Contribute) that sets it.
+    pub fn limit_contribution(&mut self, name: &str, own: Contribution, lifetime: Duration) {
+        self.aggregates().limit(name, own, lifetime);
     }
 
     /// Sets how many seeds are names without an address. They count as seeds that do not answer.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::base::clocks::{Dot, Run};
 use crate::base::id::NodeId;
+use crate::base::limited;
 use crate::base::rng::Rng;
 use crate::base::time::Time;
 use crate::convergence::certificate::certify;
@@ -234,7 +235,7 @@ impl ReceiptsCx<'_> {
         if self.receipts.waiting.len() >= RECEIPTS_MAX
             || kept + self.swim.table().size() > RECEIPT_ANSWERS_MAX
         {
-            return Err(CommandError::Full { what: "receipts", max: RECEIPTS_MAX });
+            return Err(CommandError::Full { what: limited::RECEIPTS, max: RECEIPTS_MAX });
         }
         Ok(())
     }

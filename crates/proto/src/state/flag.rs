@@ -19,8 +19,10 @@ pub const KEYSPACE: &str = crate::base::policy::FLAGS;
 
 const DOCUMENT: &[u8] = b"document";
 const STOPS: &[u8] = b"stops";
-/// The tag of the field that may follow the stage in a document.
+/// The tags of the fields that may follow the stage in a document, in this order.
 const TOLERANCE: u8 = 1;
+const SERVICE: u8 = 2;
+const SERVICE_BYTES_MAX: usize = 1024;
 
 /// Everything about a flag except its stops.
 #[derive(Clone, Debug, PartialEq)]
@@ -116,7 +118,9 @@ impl Share {
 
         let fits = (1..=Share::ALL_POINTS).contains(&self.basis_points);
         let zone_fits = self.zone.as_ref().is_none_or(|z| (1..=128).contains(&z.len()));
-        if fits && zone_fits { Ok(()) } else { Err(FlagRefused::Share) }
+        let service = self.service.as_ref();
+        let service_fits = service.is_none_or(|it| (1..=SERVICE_BYTES_MAX).contains(&it.len()));
+        if fits && zone_fits && service_fits { Ok(()) } else { Err(FlagRefused::Share) }
     }
 }
 
@@ -138,6 +142,12 @@ impl Document {
                 put_varint(out, stage.id.seq);
                 put_u16(out, stage.share.tolerated_points);
             }
+            if let Some(service) = &stage.share.service {
+                out.push(SERVICE);
+                put_u64(out, stage.id.writer);
+                put_varint(out, stage.id.seq);
+                put_bytes(out, service.as_bytes());
+            }
         }
         out.extend_from_slice(&self.extra);
     }
@@ -154,7 +164,17 @@ impl Document {
             _ => return Err(DecodeError::Invalid("stage mark")),
         };
         if r.rest().first() == Some(&TOLERANCE) {
-            read_tolerance(&mut r, stage.as_mut())?;
+            let (share, points) = (share_of_field(&mut r, &mut stage)?, r.u16("tolerance")?);
+            if let Some(share) = share {
+                share.tolerated_points = points.min(Share::TOLERATED_POINTS_MAX);
+            }
+        }
+        if r.rest().first() == Some(&SERVICE) {
+            let share = share_of_field(&mut r, &mut stage)?;
+            let service = r.text(SERVICE_BYTES_MAX, "service")?;
+            if let Some(share) = share {
+                share.service = (!service.is_empty()).then(|| service.to_owned());
+            }
         }
         Ok(Document { revision, kind, value, stage, extra: r.rest().to_vec() })
     }
@@ -191,21 +211,19 @@ fn read_stage(r: &mut Reader<'_>) -> Decoded<Stage> {
     let basis_points = r.u16("share")?;
     let zone = r.text(128, "zone")?;
     let zone = (!zone.is_empty()).then(|| zone.to_owned());
-    let share = Share { basis_points, zone, tolerated_points: 0 };
+    let share = Share { basis_points, zone, tolerated_points: 0, service: None };
     share.check().map_err(|_| DecodeError::Invalid("share"))?;
     Ok(Stage { id, value, share })
 }
 
-/// The field names its stage, because a stored one can belong to an earlier stage.
-fn read_tolerance(r: &mut Reader<'_>, stage: Option<&mut Stage>) -> Decoded<()> {
+/// Reads the head of a field. It names its stage, because a stored one can belong to an earlier one.
+fn share_of_field<'a>(
+    r: &mut Reader<'_>,
+    stage: &'a mut Option<Stage>,
+) -> Decoded<Option<&'a mut Share>> {
     r.u8("field tag")?;
     let id = ShortDot { writer: r.u64("stage writer")?, seq: r.seq("stage number")? };
-    let points = r.u16("tolerance")?;
-
-    if let Some(stage) = stage.filter(|stage| stage.id == id) {
-        stage.share.tolerated_points = points.min(Share::TOLERATED_POINTS_MAX);
-    }
-    Ok(())
+    Ok(stage.as_mut().filter(|stage| stage.id == id).map(|stage| &mut stage.share))
 }
 
 fn reason_for(stage: ShortDot, element: &[u8]) -> Option<Arc<str>> {
@@ -220,8 +238,12 @@ mod tests {
     use super::*;
 
     fn document(points: u16) -> Document {
-        let share =
-            Share { basis_points: points, zone: Some("eu".to_owned()), tolerated_points: 0 };
+        let share = Share {
+            basis_points: points,
+            zone: Some("eu".to_owned()),
+            tolerated_points: 0,
+            service: None,
+        };
         let id = ShortDot { writer: 7, seq: 9 };
         Document {
             revision: 3,
@@ -246,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tolerance_applies_only_to_its_stage() {
+    fn a_tolerance_and_a_service_apply_only_to_their_stage() {
         let encoded = |document: &Document| {
             let mut bytes = Vec::new();
             document.put(&mut bytes);
@@ -255,6 +277,7 @@ mod tests {
         let strict = Document { extra: Vec::new(), ..document(100) };
         let mut tolerant = strict.clone();
         tolerant.stage.as_mut().unwrap().share.tolerated_points = 500;
+        tolerant.stage.as_mut().unwrap().share.service = Some("web".to_owned());
         assert_eq!(Document::decode(&encoded(&tolerant)).as_ref(), Ok(&tolerant));
 
         let field = encoded(&tolerant).strip_prefix(&*encoded(&strict)).unwrap().to_vec();
@@ -266,7 +289,8 @@ mod tests {
     #[test]
     fn a_share_grows_by_adding_members_and_has_about_its_size() {
         let key = HashKey::for_cluster("c");
-        let share = |basis_points| Share { basis_points, zone: None, tolerated_points: 0 };
+        let share =
+            |basis_points| Share { basis_points, zone: None, tolerated_points: 0, service: None };
         let names: Vec<String> = (0..10_000).map(|i| format!("n{i}")).collect();
         let members = |points: u16, flag: &[u8]| -> Vec<bool> {
             names.iter().map(|n| share(points).includes(&key, flag, n, None)).collect()

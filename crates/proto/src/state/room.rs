@@ -11,10 +11,8 @@ use super::memory::{self, MemoryBudget, ProcessMemory};
 use super::store::Store;
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
+use crate::base::limited;
 use crate::base::policy::{DEFAULT_KEYSPACE, EXTERNALS, SERVICES, WITH_OWN_ROOM, has_own_room};
-
-/// The name of the limit that follows from the memory of the process.
-pub const MEMORY: &str = "bytes of memory";
 
 /// Bytes of live keys and values that may be held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -172,8 +170,8 @@ impl Store {
         let keyspaces = self.live_keyspaces().max(self.held_keyspaces() / 2);
         let held = [
             ("keyspaces", keyspaces, self.limits.keyspaces),
-            ("entries", room.live.max(room.held / 2), self.limits.entries),
-            ("writers", self.vector.len(), self.writers_max(true)),
+            (limited::ENTRIES, room.live.max(room.held / 2), self.limits.entries),
+            (limited::WRITERS, self.vector.len(), self.writers_max(true)),
         ];
         let full = held.into_iter().find(|(_, held, max)| held >= max);
         full.map(|(what, _, max)| (what, max)).or_else(|| {
@@ -222,7 +220,7 @@ impl Store {
         let entries = self.holdings.in_room_of(keyspace).live;
         let keyspaces = if has_own_room(keyspace) { 0 } else { self.live_keyspaces() };
         self.sizes(keyspace, Applicant::Client).into_iter().chain([
-            Occupancy { what: "entries", used: entries, max: self.limits.entries },
+            Occupancy { what: limited::ENTRIES, used: entries, max: self.limits.entries },
             Occupancy { what: "keyspaces", used: keyspaces, max: self.limits.keyspaces },
         ])
     }
@@ -358,9 +356,9 @@ impl Store {
             Applicant::Peer => (shared.bytes, all.memory, memory.map(MemoryBudget::for_peers)),
         };
         [
-            Occupancy { what: "state bytes", used: bytes, max: quota.state },
-            Occupancy { what: "keyspace bytes", used: own.bytes, max: quota.keyspace },
-            Occupancy { what: MEMORY, used: taken, max: allowed.unwrap_or(usize::MAX) },
+            Occupancy { what: limited::STATE_BYTES, used: bytes, max: quota.state },
+            Occupancy { what: limited::KEYSPACE_BYTES, used: own.bytes, max: quota.keyspace },
+            Occupancy { what: limited::MEMORY, used: taken, max: allowed.unwrap_or(usize::MAX) },
         ]
     }
 }

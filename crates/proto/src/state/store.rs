@@ -152,29 +152,34 @@ impl Store {
         }
     }
 
-    /// Merges a received entry. Calls `won` for each entry that becomes visible, in order; that can
-    /// be several if a group is complete. With `force` the version vector is ignored, for the
-    /// comparison of all entries after a fault.
+    /// Merges a received entry, unless the version vector shows that it was applied before.
+    ///
+    /// Entries may arrive in any order and more than once: nodes that have received the same ones
+    /// have the same state. `won` gets each entry that becomes visible, in order. `force` ignores
+    /// the version vector, for the comparison of all entries after a fault.
     pub fn receive(
         &mut self,
-        entry: Entry,
+        mut entry: Entry,
         force: bool,
         won: &mut dyn FnMut(EntrySlot),
     ) -> MergeResult {
-        let entry = if force { entry } else { self.without_folded(entry) };
-        let ordered = match force {
-            true => Ok(entry),
-            false if self.is_stale(&entry) => Err(MergeResult::Stale),
-            false => self.in_order(entry),
-        };
-        match ordered {
-            Ok(entry) => {
-                let applied = self.merge_ready(entry, force, won);
-                self.release_ready(won);
-                applied
+        if !force {
+            // 1. Drop what this node has applied already.
+            entry = self.without_folded(entry);
+            if self.is_stale(&entry) {
+                return MergeResult::Stale;
             }
-            Err(applied) => applied,
+            // 2. An entry of a causal keyspace waits for its causes.
+            entry = match self.in_order(entry) {
+                Ok(ready) => ready,
+                Err(waiting) => return waiting,
+            };
         }
+
+        // 3. Merge it, and then the entries that have waited for it.
+        let applied = self.merge_ready(entry, force, won);
+        self.release_ready(won);
+        applied
     }
 
     pub(super) fn is_stale(&self, entry: &Entry) -> bool {

@@ -35,7 +35,7 @@ impl RecordProof {
         put_bytes(facts, trust.certificate.bytes());
         facts.extend_from_slice(&trust.exchange);
         put_u64(facts, incarnation);
-        facts.extend_from_slice(&[standing, u8::from(trust.requires) | KNOWS_ISSUERS]);
+        facts.extend_from_slice(&[standing, u8::from(trust.requires)]);
         let signature = trust.signer.sign(&message(PURPOSE, &[cluster.as_bytes(), facts]));
         facts.extend_from_slice(&signature);
     }
@@ -87,6 +87,4 @@ impl PartialEq for RecordProof {
 }
 
 const FIELD: u8 = 1;
-/// A mark in the mode, which only release 0.8 reads.
-const KNOWS_ISSUERS: u8 = 2;
 const PURPOSE: &str = "member record";

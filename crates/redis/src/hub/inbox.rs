@@ -1,13 +1,13 @@
 //! The messages that wait for one connection.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
+use parking_lot::Mutex;
 use tidings::relay::Kind;
 use tidings_store::Bytes;
 use tokio::sync::Notify;
 
-use super::locked;
 use crate::budget::{Budget, Share};
 use crate::replies::Replies;
 
@@ -50,7 +50,7 @@ impl Inbox {
 
     /// Returns whether the message has found room.
     pub(super) fn push(&self, message: Message) -> bool {
-        let (mut queue, is_tight) = (locked(&self.queue), self.budget.is_spent());
+        let (mut queue, is_tight) = (self.queue.lock(), self.budget.is_spent());
         self.changed.notify_one();
         queue.take_if(|it| it.bytes >= WAITING_BYTES_MAX || is_tight && it.share.is_counted());
         let Some(queue) = &mut *queue else { return false };
@@ -61,7 +61,7 @@ impl Inbox {
     }
 
     pub(super) fn pop(&self) -> Option<Message> {
-        let mut queue = locked(&self.queue);
+        let mut queue = self.queue.lock();
         let queue = queue.as_mut()?;
         let message = queue.messages.pop_front()?;
         queue.bytes -= message.bytes();
@@ -78,11 +78,11 @@ impl Inbox {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        locked(&self.queue).as_ref().is_none_or(|queue| queue.messages.is_empty())
+        self.queue.lock().as_ref().is_none_or(|queue| queue.messages.is_empty())
     }
 
     pub(super) fn has_overflowed(&self) -> bool {
-        locked(&self.queue).is_none()
+        self.queue.lock().is_none()
     }
 }
 

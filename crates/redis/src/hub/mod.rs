@@ -13,8 +13,9 @@ mod serving;
 mod subscriber;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tidings::Node;
 use tidings::relay::{Answer, Answers, Kind, Order, Relay, Request, Setup};
 use tidings_server::memory;
@@ -55,7 +56,7 @@ impl Hub {
             // Messages often repeat values of the store, which rechecks keep from other members.
             needs_role: store.sends_logins() || store.resolvers().is_some(),
             answer: Box::new(move |request| {
-                locked(&served).answer(request).unwrap_or_else(|| scripts.answer(request))
+                served.lock().answer(request).unwrap_or_else(|| scripts.answer(request))
             }),
         };
         let relay = node.open_relay(setup).await?;
@@ -67,7 +68,7 @@ impl Hub {
     }
 
     pub(super) fn local_receivers(&self, kind: Kind, channel: &[u8]) -> i64 {
-        locked(&self.channels).receivers(kind, channel).count() as i64
+        self.channels.lock().receivers(kind, channel).count() as i64
     }
 
     /// The answers of the other agents that this one knows so far.
@@ -77,7 +78,7 @@ impl Hub {
 
     /// The lines for `INFO`.
     pub(super) fn info(&self) -> String {
-        let names = |kind| locked(&self.channels).names(kind).len() as u64;
+        let names = |kind| self.channels.lock().names(kind).len() as u64;
         let fields = [
             ("pubsub_channels", names(Kind::Channel)),
             ("pubsub_patterns", names(Kind::Pattern)),
@@ -106,22 +107,34 @@ impl Hub {
         }
         self.ready().await?;
 
-        let idle = std::iter::from_fn(|| locked(&self.idle).pop()).find(Delegate::is_open);
+        let idle = std::iter::from_fn(|| self.idle.lock().pop()).find(Delegate::is_open);
         let delegate = match idle {
             Some(delegate) => delegate,
             None => Delegate::open(&self.relay, None).await?,
         };
         let outcome = delegate.call(login, Order::Ask { request }).await?;
-        let mut idle = locked(&self.idle);
+        let mut idle = self.idle.lock();
         if idle.len() < IDLE_MAX {
             idle.push(delegate);
         }
         outcome
     }
 
+    /// Whether [`Hub::publish`] works here. Otherwise a member of the store has to be asked.
+    pub(super) fn relays(&self) -> bool {
+        !self.relay.lacks_role()
+    }
+
+    /// Sends a message now, behind those of earlier calls. The agent has to be [`Hub::ready`].
+    pub(super) fn publish(&self, message: Request) -> impl Future<Output = Vec<Answer>> + use<> {
+        let own = self.channels.lock().answer(&message);
+        let others = self.relay.send(message);
+        async move { others.await.given.into_iter().chain(own).collect() }
+    }
+
     async fn ask_all(&self, request: Request) -> Outcome<Vec<Answer>> {
         self.ready().await?;
-        let own = locked(&self.channels).answer(&request);
+        let own = self.channels.lock().answer(&request);
         let needs_all = !matches!(request, Request::Publish { .. });
         let Answers { given: mut answers, missing } = self.relay.send(request).await;
 
@@ -141,10 +154,6 @@ impl Hub {
 /// Whether an agent can send them to another one at once.
 fn fit_a_message(names: &[Bytes]) -> bool {
     names.iter().map(|name| name.len() + 2).sum::<usize>() <= 1 << 20
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Further streams are closed after their request.

@@ -2,7 +2,6 @@
 //! decide what they may do.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
@@ -45,7 +44,7 @@ pub(super) async fn accept(
 }
 
 impl Served {
-    async fn run(mut self, mut delegation: Delegation) -> io::Result<Infallible> {
+    async fn run(mut self, mut delegation: Delegation) -> io::Result<!> {
         loop {
             let reply = tokio::select! {
                 call = delegation.receive() => Some(match self.answer(call?).await {

@@ -11,7 +11,7 @@ use tidings_store::access::Login;
 
 use super::delegating::Delegate;
 use super::inbox::Inbox;
-use super::{Hub, fit_a_message, locked};
+use super::{Hub, fit_a_message};
 use crate::errors::{Outcome, over_limit};
 use crate::identity::Identity;
 use crate::replies::Replies;
@@ -100,7 +100,7 @@ impl Subscriber {
     pub(super) fn forget(&mut self, kind: Kind, names: &[Bytes]) {
         for name in &self.named(kind, names) {
             if self.by_kind[kind as usize].remove(name) && self.delegate.is_none() {
-                locked(&self.hub.channels).remove(kind, name, &self.inbox);
+                self.hub.channels.lock().remove(kind, name, &self.inbox);
             }
         }
     }
@@ -165,7 +165,7 @@ impl Subscriber {
     fn register(&self, kind: Kind, names: &[Bytes]) -> Outcome {
         let own = &self.by_kind[kind as usize];
         let new: BTreeSet<_> = names.iter().filter(|name| !own.contains(*name)).collect();
-        locked(&self.hub.channels).add(kind, &Vec::from_iter(new), &self.inbox)
+        self.hub.channels.lock().add(kind, &Vec::from_iter(new), &self.inbox)
     }
 
     fn named(&self, kind: Kind, names: &[Bytes]) -> Vec<Bytes> {

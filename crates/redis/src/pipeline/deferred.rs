@@ -1,5 +1,6 @@
 //! Lets other commands than those with one step run beside the rest of their connection.
 
+use tidings::relay::Request;
 use tidings_store::Bytes;
 use tidings_store::transaction::Yield;
 use tokio::sync::oneshot;
@@ -12,9 +13,10 @@ use crate::gathering::Gathered;
 use crate::identity::AuditedWrite;
 use crate::jobs::Ended;
 use crate::locking::WriteTurn;
-use crate::pubsub::Verb;
+use crate::pubsub::{self, Verb};
 use crate::replies::Replies;
 use crate::several;
+use crate::shape::Shape;
 use crate::slots::{Slots, Ticket};
 use crate::table::{Run, Spec};
 use crate::window::WIDTH;
@@ -60,6 +62,12 @@ impl Pipeline {
             {
                 self.defer_steps(run, arguments).await?;
             }
+            Run::Pubsub(Verb::Publish(kind))
+                if is_short(arguments) && self.session.server.hub.relays() =>
+            {
+                let message = pubsub::message(&self.session, kind, &arguments[0], &arguments[1])?;
+                self.defer_message(message).await?;
+            }
             // These run in their turn, so a message still follows the writes that it announces.
             Run::Pure(_) | Run::Pubsub(Verb::Publish(_))
                 if !self.window.is_empty() && is_short(arguments) =>
@@ -73,6 +81,20 @@ impl Pipeline {
             _ => return Ok(false),
         }
         Ok(true)
+    }
+
+    async fn defer_message(&mut self, message: Request) -> Outcome {
+        self.session.server.hub.ready().await?;
+        if !self.window.has_room(&self.session, 1) {
+            // A whole window then shares its packets again.
+            while self.finish_oldest().await {}
+            // A long pipeline must not fill the inboxes before their connections get a turn.
+            tokio::task::yield_now().await;
+            self.session.abandonment.check()?;
+        }
+        let note = self.note(Awaited::Operation(Shape::Number));
+        self.window.start_message(&self.session, message, note);
+        Ok(())
     }
 
     async fn defer_steps(&mut self, run: Run, arguments: &[Bytes]) -> Outcome {

@@ -77,7 +77,7 @@ impl Pipeline {
         queues: Queues,
         traffic: Arc<CommandTraffic>,
     ) -> Pipeline {
-        let (replies, window) = (Replies::default(), Window::new());
+        let (replies, window) = (Replies::counted(session.server.budget.share()), Window::new());
         Pipeline {
             session,
             replies,
@@ -99,6 +99,12 @@ impl Pipeline {
         self.flight.commands += usize::from(self.multi.state == State::Outside);
         if let Err(why) = self.session.abandonment.check() {
             return self.refuse_as(spec.map_or("request", |spec| spec.name), &why).await;
+        }
+        // A write must not show before a message that has left before it.
+        while spec.is_some_and(|spec| spec.run.uses_keys() || matches!(spec.run, Run::Control(_)))
+            && self.window.is_publishing()
+        {
+            self.finish_oldest().await;
         }
         self.running = spec.map(Begun::now);
 

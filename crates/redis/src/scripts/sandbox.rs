@@ -12,6 +12,7 @@ use mlua::{
 };
 use tidings_server::memory;
 use tidings_store::Bytes;
+use tidings_store::io::UNCHANGED;
 
 use super::{encoding, json, patterns};
 use crate::errors::{Cause, Code, Failure, Outcome, over_limit, shown};
@@ -196,8 +197,7 @@ impl Sandbox {
         match self.fuel.failure.get() {
             Some(failure) => failure.clone(),
             None if is_memory(error) => exceeded(MEMORY),
-            None => Code::Err
-                .because(format!("the script has failed, and nothing was changed: {error}")),
+            None => Code::Err.because(format!("the script has failed{UNCHANGED}: {error}")),
         }
     }
 
@@ -255,7 +255,7 @@ fn next_random(state: Option<u64>) -> u64 {
 }
 
 fn exceeded(limit: &str) -> Failure {
-    over_limit(format!("the script exceeds {limit}, and nothing was changed"))
+    over_limit(format!("the script exceeds {limit}{UNCHANGED}"))
 }
 
 fn is_memory(error: &Error) -> bool {

@@ -78,11 +78,18 @@ fn a_message_follows_the_write_that_it_announces() {
     assert_eq!(subscriber.reply(), "*[message channel done]");
     reader.check("GET {k}a -> 2");
 
-    // Each message takes a round trip of its own, but the writes between them share their commits.
+    // A window of messages shares one round trip, and the writes between them share their commits.
     let client = &mut agent.connect();
+    let (_, one) = run(client, &["PUBLISH other 1".to_owned()]);
     let (_, messages) = run(client, &for_keys(KEYS, "{k}", "PUBLISH other @"));
     let (_, mixed) = run(client, &for_keys(KEYS, "{k}", "SET @ 1; PUBLISH other @"));
-    assert!(mixed < messages * 3 / 2, "{mixed:?} against {messages:?}");
+    assert!(messages < one * 6 && mixed < one * 60, "{one:?}, {messages:?}, {mixed:?}");
+
+    let numbered = Vec::from_iter((0..KEYS).map(|number| format!("PUBLISH channel {number}")));
+    assert_eq!(run(writer, &[&["SET c 1".to_owned()], &numbered[..]].concat()).0.len(), KEYS + 1);
+    for number in 0..KEYS {
+        assert_eq!(subscriber.reply(), format!("*[message channel {number}]"));
+    }
 }
 
 #[test]

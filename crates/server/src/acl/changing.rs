@@ -172,7 +172,7 @@ impl Acl {
 
     /// If a copy is refused, the ordinary write of the record reports why.
     async fn copy(&self, record: &Record) -> Result<Copying, AclError> {
-        match restore::copy(&self.node, record, Mode::NewCluster).await {
+        match restore::copy(&self.node, record, None, Mode::NewCluster).await {
             Ok(copying) => Ok(copying),
             Err(Unwritten::Failed(Halt::Node(error))) => Err(error.into()),
             Err(_) => Ok(Copying::NeedsWrite),

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use tidings_proto::base::searched::{ACL_NOT_FOUND, DENIED};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -21,13 +22,14 @@ pub enum AclError {
     Unavailable(String),
 }
 
-/// Clients of Consul match the fixed texts.
 impl fmt::Display for AclError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            AclError::UnknownToken | AclError::NotFound => "ACL not found",
-            AclError::Denied => "Permission denied",
-            AclError::Bootstrapped => "Permission denied: ACL bootstrap no longer allowed",
+            AclError::UnknownToken | AclError::NotFound => ACL_NOT_FOUND,
+            AclError::Denied => DENIED,
+            AclError::Bootstrapped => {
+                return write!(f, "{DENIED}: ACL bootstrap no longer allowed");
+            }
             AclError::Invalid(text)
             | AclError::Exists(text)
             | AclError::WasDeleted(text)

@@ -1,6 +1,6 @@
 //! Follows the default policy of the administrators: keeps it on disk, and tells the other members.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,16 +81,7 @@ pub fn forget_followed(data_dir: &Path) -> io::Result<()> {
 }
 
 fn read(path: &Path) -> io::Result<Option<Remembered>> {
-    let bytes = match std::fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        other => other?,
-    };
-    match serde_json::from_slice(&bytes)? {
-        PolicyFile { version: VERSION, remembered } => Ok(Some(remembered)),
-        PolicyFile { version, .. } => {
-            Err(io::Error::other(format!("version {version} is of a later release")))
-        }
-    }
+    Ok(crate::versioned::read(path, VERSION)?.map(|file: PolicyFile| file.remembered))
 }
 
 async fn keep_saving(

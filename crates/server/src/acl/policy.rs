@@ -105,7 +105,7 @@ fn policy_of(administrator: &Administrator) -> Option<AclPolicy> {
         Stance::Off => Some(AclPolicy::Off),
         Stance::Applies(DefaultPolicy::Allow, _) => Some(AclPolicy::Allow),
         Stance::Applies(DefaultPolicy::Deny, _) => Some(AclPolicy::Deny),
-        Stance::Unset | Stance::Follows(_) => None,
+        Stance::Follows(_) => None,
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use tidings_consensus::Error;
 use tidings_consensus::access::{Grant, Item, Resolver, Secret};
 use tidings_consensus::cluster::Later;
+use tidings_proto::base::searched::ACL_NOT_FOUND;
 
 use super::{Acl, Resource, Rights};
 use crate::config::tokens::{Access, Token};
@@ -72,7 +73,7 @@ impl Resolver for ForLog {
                 Some(rights) => Ok(rights as Arc<dyn Grant>),
                 None if has_copy => Err(Error::Forbidden {
                     reason: format!(
-                        "ACL not found: the voter {name:?} does not know this token; one from a \
+                        "{ACL_NOT_FOUND}: the voter {name:?} does not know this token; one from a \
                          file must be in the files of the voters too"
                     ),
                 }),

@@ -72,6 +72,11 @@ impl Rights {
         self.has_level_below(resource, prefix, |level| level.allows(Level::Read))
     }
 
+    /// Whether any name with this prefix may be written.
+    pub fn may_write_below(&self, resource: Resource, prefix: &[u8]) -> bool {
+        self.has_level_below(resource, prefix, |level| level.allows(Level::Write))
+    }
+
     /// Whether every name with this prefix may be written.
     pub fn may_write_tree(&self, resource: Resource, prefix: impl AsRef<[u8]>) -> bool {
         self.may_all(Level::Write, resource, prefix.as_ref())

@@ -48,7 +48,7 @@ pub(super) struct Rule {
 pub struct Rules(pub(super) Vec<Rule>);
 
 impl Resource {
-    pub(super) const ALL: [Resource; 12] = {
+    pub const ALL: [Resource; 12] = {
         use Resource::*;
         [Key, Service, Node, Session, Agent, Event, Query, Keyspace, Store, Acl, Operator, Keyring]
     };

@@ -2,7 +2,9 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::rules::{Level, Resource, Rule};
 
@@ -91,9 +93,9 @@ impl Merged {
         }
         let digest = hasher.finalize();
 
-        let known = self.locked().get(&digest).cloned();
+        let known = self.0.lock().get(&digest).cloned();
         let merged = known.unwrap_or_else(|| Arc::new(Tables::merged(&smaller)));
-        self.locked().insert(digest, Arc::clone(&merged));
+        self.0.lock().insert(digest, Arc::clone(&merged));
         policies.push(merged);
         policies
     }
@@ -104,11 +106,7 @@ impl Merged {
     }
 
     pub(super) fn forget_unused(&self) {
-        self.locked().retain(|_, tables| Arc::strong_count(tables) > 1);
-    }
-
-    fn locked(&self) -> MutexGuard<'_, HashMap<blake3::Hash, Arc<Tables>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().retain(|_, tables| Arc::strong_count(tables) > 1);
     }
 }
 

@@ -1,9 +1,9 @@
 //! Lets a reader wait for the records that it reads, so that no other change costs it anything.
 
 use std::future::poll_fn;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 
+use parking_lot::Mutex;
 use tidings::services::Subscriptions;
 use tokio::sync::watch;
 
@@ -56,7 +56,7 @@ impl Acl {
             }
         }
 
-        let mut all = self.topics.locked();
+        let mut all = self.topics.all.lock();
         Subscription(topics.into_iter().map(|topic| all.follow(topic)).collect())
     }
 }
@@ -91,7 +91,7 @@ impl Default for Topics {
 impl Topics {
     /// Gives these changes one index, and wakes their readers.
     pub(super) fn note(&self, touches: impl IntoIterator<Item = Touch>) {
-        let mut all = self.locked();
+        let mut all = self.all.lock();
         let index = *self.latest.borrow() + 1;
         for touch in touches {
             match touch {
@@ -104,10 +104,6 @@ impl Topics {
 
     pub(super) fn note_settings(&self) {
         self.note([Touch::Put(Topic::Settings)]);
-    }
-
-    fn locked(&self) -> MutexGuard<'_, Subscriptions<Topic>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,6 +9,10 @@ pub struct Browsed {
     pub next: Option<String>,
     /// Why the items may be outdated or incomplete.
     pub warning: Option<String>,
+    /// Whether the caller may write the key that equals the prefix.
+    pub may_write: bool,
+    /// Whether it may write any key with the prefix.
+    pub may_write_below: bool,
 }
 
 /// A key, or a folder.

@@ -14,6 +14,9 @@ pub struct Conflict {
     pub key: Key,
     /// `null`: unknown, for example a delete that was garbage-collected.
     pub kept: Option<Write>,
+    /// Only in lists, and only while the agent has that write or remembers that delete.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_is_delete: Option<bool>,
     pub discarded: Write,
     /// The value that was lost, up to 4,096 bytes, in Base64; `null`: a delete.
     pub value: Option<String>,
@@ -43,6 +46,7 @@ impl Conflict {
             keyspace: lost.keyspace.to_string(),
             key: Key::of(&lost.key),
             kept: lost.kept.map(&mut write),
+            kept_is_delete: None,
             discarded: write(lost.discarded),
             value: lost.value.as_ref().map(|value| BASE64_STANDARD.encode(value)),
             value_bytes: lost.value_len,

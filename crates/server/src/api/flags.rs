@@ -29,6 +29,9 @@ pub struct Stage {
     /// The percentage of its members that may fail, if any may.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tolerate: Option<f64>,
+    /// The service whose failure stops it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
     /// How many of its members this agent has seen fail, while it runs and tolerates failures.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<usize>,
@@ -57,6 +60,8 @@ pub struct StageRequest {
     /// Omitted unless it is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tolerate: Option<f64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::services::Check;
+
 /// Names the node in the answer to a request that changes only that one.
 pub const NODE_HEADER: &str = "x-tidings-node";
 
@@ -102,9 +104,8 @@ pub struct Details {
     pub round_trips: Vec<MeasuredRoundTrip>,
     /// The round trip according to the coordinates.
     pub estimate_ms: Option<f64>,
-    /// Those with trouble come first.
-    pub services: Vec<Offer>,
-    pub services_total: usize,
+    #[serde(flatten)]
+    pub hosted: Hosted,
     pub suspicions: Vec<PastSuspicion>,
     pub changes: Vec<Change>,
     /// Whether lookups leave it out although it has not failed.
@@ -116,6 +117,37 @@ pub struct Details {
     /// Why `signatures = require` refuses it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uncertified: Option<String>,
+}
+
+/// The checks and services of a member or of an external node.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Hosted {
+    /// Those that belong to no service.
+    pub checks: Vec<Check>,
+    /// Why their output is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checks_error: Option<String>,
+    /// Those with trouble come first.
+    pub services: Vec<Offer>,
+    pub services_total: usize,
+}
+
+/// A node of the catalog that runs no agent.
+#[derive(Serialize, Deserialize)]
+pub struct ExternalNode {
+    pub name: String,
+    /// Always `external`.
+    pub status: String,
+    /// An IP address or a host name.
+    pub addr: String,
+    pub tags: BTreeMap<String, String>,
+    /// As that of a member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub condition: Option<String>,
+    /// Lists lack it.
+    #[serde(flatten)]
+    pub hosted: Option<Hosted>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -23,6 +23,7 @@ pub struct Overview {
     pub zones: Vec<Zone>,
     pub zones_total: usize,
     pub services: ServiceCounts,
+    pub failing_checks: FailingChecks,
     /// Live entries, without those of reserved keyspaces.
     pub keys: usize,
     pub keyspaces: Vec<String>,
@@ -36,6 +37,9 @@ pub struct Overview {
     /// Whether ACLs are on.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub acl: bool,
+    /// Whether the caller may change tokens, roles and policies.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub manages: bool,
     /// Whether this agent has a certificate and signs with it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub signatures: bool,
@@ -66,6 +70,14 @@ pub struct ServiceCounts {
     pub total: usize,
     /// Services with an instance that does not pass.
     pub unhealthy: usize,
+}
+
+/// How many have a check that does not pass, without maintenance and failed members.
+#[derive(Clone, Copy, Default, Serialize)]
+pub struct FailingChecks {
+    pub instances: usize,
+    /// Members and external nodes, by the checks that belong to no service.
+    pub nodes: usize,
 }
 
 /// Columns with one value for each step, oldest first.

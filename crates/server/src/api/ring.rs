@@ -15,9 +15,7 @@ pub struct Status {
     /// Whether clients may flush, and use other databases than 0.
     #[serde(default)]
     pub databases: bool,
-    /// Without these two, release 0.8 would save and restore a weaker store.
-    #[serde(default)]
-    pub ordering: bool,
+    /// False until a stored ring has been migrated.
     #[serde(default)]
     pub linearizable: bool,
     /// `copying`, `switching` or `releasing`; `null` without a change.
@@ -114,11 +112,6 @@ pub struct Plan {
     /// Whether clients may flush, and use other databases than 0.
     #[serde(default)]
     pub databases: bool,
-    /// Without these two, release 0.8 would save and restore a weaker store.
-    #[serde(default)]
-    pub ordering: bool,
-    #[serde(default)]
-    pub linearizable: bool,
     pub members: Vec<PlannedMember>,
     pub warnings: Vec<String>,
 }

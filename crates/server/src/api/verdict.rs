@@ -27,6 +27,9 @@ pub struct Problem {
     pub cost: String,
     /// What the operator should do.
     pub next: String,
+    /// What `next` tells the operator to look at.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<ProblemSubject>,
     /// In the verdict of the cluster: `what` in about a dozen words.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub headline: Option<String>,
@@ -39,6 +42,13 @@ pub struct Problem {
     /// The other members whose words it has.
     #[serde(skip)]
     pub authors: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ProblemSubject {
+    Member(String),
+    Service(String),
 }
 
 /// The number is the value of the gauge, and the exit code of `tidings status --check`.

@@ -53,6 +53,12 @@ pub enum Record {
         from: String,
         origin: String,
         event_seq: u64,
+        /// It was sent before the reader connected, which may have had it already.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        replayed: bool,
+        /// Only if it is replayed.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        age_ms: Option<u64>,
     },
     Key {
         keyspace: String,
@@ -69,6 +75,9 @@ pub enum Record {
         /// The flag's value on this node as text; `null` if the flag was deleted.
         value: Option<String>,
         value_type: Option<String>,
+        /// The value as JSON of its type.
+        #[serde(default)]
+        typed: serde_json::Value,
     },
     Conflict(Conflict),
     Alarm {
@@ -78,6 +87,8 @@ pub enum Record {
     Lagged {
         missed: u64,
     },
+    /// Ends the lines that follow a snapshot, for readers that have asked for it.
+    Synced,
     /// A type of a later release.
     #[serde(other)]
     Unknown,

@@ -5,8 +5,10 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{Event, line};
 
@@ -123,17 +125,17 @@ impl Drop for Queue {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn wait<'a>(
         &self,
-        state: MutexGuard<'a, State>,
+        mut state: MutexGuard<'a, State>,
         longest: Duration,
         until: impl Fn(&State) -> bool,
     ) -> MutexGuard<'a, State> {
-        let waited = self.changed.wait_timeout_while(state, longest, |state| !until(state));
-        waited.unwrap_or_else(PoisonError::into_inner).0
+        self.changed.wait_while_for(&mut state, |state| !until(state), longest);
+        state
     }
 }
 

@@ -45,11 +45,6 @@ pub struct Store {
     pub copies: usize,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub databases: bool,
-    /// Without these two, release 0.8 would restore a weaker store. Nothing else reads them.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub ordering: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub linearizable: bool,
 }
 
 /// Unlike the checksums within a file, this also shows that a file is from another backup.

@@ -79,6 +79,8 @@ pub(crate) struct StageRecord {
     pub(crate) zone: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tolerated_points: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) service: Option<String>,
     /// Why the stage was stopped. Empty while it runs.
     pub(crate) stops: Vec<String>,
 }
@@ -204,6 +206,7 @@ impl FlagRecord {
                 basis_points: stage.share.basis_points,
                 zone: stage.share.zone.clone(),
                 tolerated_points: Some(stage.share.tolerated_points).filter(|&points| points > 0),
+                service: stage.share.service.clone(),
                 stops: flag.stops.iter().map(ToString::to_string).collect(),
             }),
             written: None,

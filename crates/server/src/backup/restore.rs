@@ -8,17 +8,16 @@ use std::iter::from_fn;
 use std::slice;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use tidings::errors::CommandError;
 use tidings::flags::Share;
 use tidings::kv::{EntryView, Policy};
 use tidings::merge::Operation;
 use tidings::{Error, Keyspace, Node, Stopped};
-use tidings_consensus::access;
 use tidings_proto::base::policy::{ACL, POLICIES};
 use tidings_proto::io::{SavedEntry, SavedValue};
 use tidings_proto::limits::{LIFETIME_MS_MAX, WRITES_PER_COMMAND_MAX};
 use tidings_proto::state::flag;
-use tokio::task::JoinSet;
 
 use super::logical::Logical;
 use super::record::{FlagRecord, KeyspaceRecord, MergingRecord, PlainRecord, Record};
@@ -110,12 +109,11 @@ async fn write_batch(node: &Node, batch: Vec<Record>, mode: Mode) -> Result<Resu
     });
 
     // 2. Each record takes the steps that it needs for itself.
-    let steps = reading.await?.into_iter().map(|(present, record)| {
-        let node = node.clone();
-        async move { (write(&node, &record, present, mode).await, record) }
+    let steps = reading.await?.into_iter().map(|(present, record)| async move {
+        (write(node, &record, present, mode).await, record)
     });
     let (mut results, mut groups) = (Vec::new(), Vec::new());
-    for step in concurrently(steps).await {
+    for step in join_all(steps).await {
         match step {
             (Ok(Step::JoinsGroup(target)), Record::Plain(it)) => join(&mut groups, target, it),
             (Ok(Step::JoinsGroup(_)), _) => unreachable!("only plain records join a group"),
@@ -124,16 +122,9 @@ async fn write_batch(node: &Node, batch: Vec<Record>, mode: Mode) -> Result<Resu
     }
 
     // 3. The remaining values are written in groups.
-    let groups = groups.into_iter().map(|group| write_group(node.clone(), group));
-    results.extend(concurrently(groups).await.into_iter().flatten());
+    let groups = groups.into_iter().map(|group| write_group(node, group));
+    results.extend(join_all(groups).await.into_iter().flatten());
     Ok(results)
-}
-
-async fn concurrently<T: Send + 'static>(
-    works: impl Iterator<Item = impl Future<Output = T> + Send + 'static>,
-) -> Vec<T> {
-    let works = works.map(|work| access::for_client(access::client(), work));
-    JoinSet::from_iter(works).join_all().await
 }
 
 fn join(groups: &mut Vec<Group>, target: Target, record: PlainRecord) {
@@ -152,9 +143,9 @@ fn join(groups: &mut Vec<Group>, target: Target, record: PlainRecord) {
     }
 }
 
-async fn write_group(node: Node, Group { target, records, .. }: Group) -> Results {
+async fn write_group(node: &Node, Group { target, records, .. }: Group) -> Results {
     let mut results = Vec::new();
-    match set_all(&node, &target, &records).await {
+    match set_all(node, &target, &records).await {
         Ok(()) => results.extend(records.into_iter().map(|it| (Ok(()), Record::Plain(it)))),
         Err(halt @ Unwritten::Failed(_)) => {
             results.push((Err(halt), Record::Plain(records[0].clone())));
@@ -162,7 +153,7 @@ async fn write_group(node: Node, Group { target, records, .. }: Group) -> Result
         // One record has made the node refuse them all, and only that one may be left out.
         Err(_) => {
             for record in records {
-                let result = set_all(&node, &target, slice::from_ref(&record)).await;
+                let result = set_all(node, &target, slice::from_ref(&record)).await;
                 results.push((result, Record::Plain(record)));
             }
         }
@@ -246,7 +237,9 @@ async fn write(
         write_signed(&space, record, entry.and_then(|entry| entry.value).as_deref()).await?;
         return Ok(Step::Done);
     }
-    if mode == Mode::NewCluster && copy(node, record, mode).await? == Copying::Settled {
+    if mode == Mode::NewCluster
+        && copy(node, record, entry.as_ref(), mode).await? == Copying::Settled
+    {
         return Ok(Step::Done);
     }
     if let Some(policy) = policy.filter(|policy| mode != Mode::Import && !record.fits(*policy)) {
@@ -254,7 +247,8 @@ async fn write(
             "it does not fit the policy ({policy}): restore the whole keyspace, or change the policy"
         )));
     }
-    if mode == Mode::Restore && copy(node, record, mode).await? == Copying::Settled {
+    if mode == Mode::Restore && copy(node, record, entry.as_ref(), mode).await? == Copying::Settled
+    {
         return Ok(Step::Done);
     }
     let entry = entry.filter(|entry| entry.value.is_some());
@@ -291,15 +285,22 @@ pub(crate) enum Copying {
     NeedsWrite,
 }
 
-/// Writes a record as a copy of the write that it names.
-pub(crate) async fn copy(node: &Node, record: &Record, mode: Mode) -> Result<Copying, Unwritten> {
+/// Writes a record as a copy of the write that it names. The node would refuse that for a key whose
+/// entry is `known`, so it is not asked then.
+pub(crate) async fn copy(
+    node: &Node,
+    record: &Record,
+    known: Option<&EntryView>,
+    mode: Mode,
+) -> Result<Copying, Unwritten> {
     let Some(saved) = saved_entry(record)? else { return Ok(Copying::NeedsWrite) };
-    if patiently(|| node.restore(saved.clone())).await? {
-        return Ok(Copying::Settled);
-    }
-
     let of_copy = saved.timestamp_of_copy();
-    let held = node.query(move |view, _| view.entry(&saved.keyspace, &saved.key)).await?;
+    // The entry of a policy lies elsewhere than its record says.
+    let held = match known.filter(|_| !matches!(record, Record::Keyspace(_))) {
+        Some(known) => Some(known.clone()),
+        None if patiently(|| node.restore(saved.clone())).await? => return Ok(Copying::Settled),
+        None => node.query(move |view, _| view.entry(&saved.keyspace, &saved.key)).await?,
+    };
     let stays = match mode {
         Mode::NewCluster => held.is_none_or(|held| held.timestamp >= of_copy),
         // A new write would turn a repeated restore into one that undoes later changes. A value
@@ -410,6 +411,7 @@ async fn write_flag(node: &Node, record: &FlagRecord) -> Result<(), Unwritten> {
             basis_points: stage.basis_points,
             zone: stage.zone.clone(),
             tolerated_points: stage.tolerated_points.unwrap_or(0),
+            service: stage.service.clone(),
         };
         patiently(|| flags.stage(&record.name, &stage.value, share.clone())).await?;
     }

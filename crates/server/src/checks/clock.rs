@@ -1,9 +1,9 @@
 //! Measures the time in which the agent ran. A process can be stopped and a virtual machine can be
 //! paused; afterwards all timers are due at once, but no service had its time to answer.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -39,7 +39,7 @@ impl Clock {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Starts the clock, unless it runs.

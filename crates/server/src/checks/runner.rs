@@ -3,8 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use tidings::Member;
 use tidings::services::{Health, Subject};
-use tidings::{Member, Status};
 use tokio::time::{Instant, sleep_until};
 
 use super::attempt::NoResult;
@@ -50,7 +50,7 @@ impl Registrar {
         let name = node.unwrap_or(self.node.name()).to_owned();
         let wanted = name.clone();
         let member = self.node.query(move |view, _| view.member(&wanted)).await.ok().flatten();
-        let alive = |member: &Member| matches!(member.status, Status::Alive | Status::Suspect);
+        let alive = |member: &Member| member.status.is_live();
         let Some(member) = member.filter(alive) else {
             return (Health::Critical, format!("node {name} is not alive"));
         };

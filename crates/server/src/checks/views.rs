@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings::Service;
-use tidings::services::Check;
+use tidings::services::{Check, PackedService};
 
 use super::state::{NODE, Running, State};
 use super::{Registrar, namesakes};
@@ -42,6 +42,11 @@ impl Registrar {
     pub fn service(&self, id: &str) -> Option<Service> {
         let state = self.state();
         state.service(id).or_else(|| state.mirror.service(id).cloned())
+    }
+
+    /// `None` also for a mirrored service.
+    pub fn packed(&self, id: &str) -> Option<PackedService> {
+        Some(self.state().services().get(id)?.service.clone())
     }
 
     /// The services of this agent that have exactly this name, by id, and the mirrored ones last.

@@ -20,21 +20,27 @@ settings! {
         pub cert_file: Option<PathBuf> => {
             "tls_cert_file", secret_path(PEM), Reload, fingerprint(),
             flag("--tls-cert-file", "FILE",
-                "The certificate of both TLS ports, followed by its chain, in PEM format")
+                "The certificate of both TLS ports, followed by its chain, in PEM format"),
+            about("The certificate for `https` and `redis_tls`, followed by its chain.")
         };
         pub key_file: Option<PathBuf> => {
             "tls_key_file", secret_path(PEM), Reload,
-            flag("--tls-key-file", "FILE", "The private key of that certificate")
+            flag("--tls-key-file", "FILE", "The private key of that certificate"),
+            about("The private key of `tls_cert_file`.")
         };
         pub ca_file: Option<PathBuf> => {
             "tls_ca_file", secret_path(PEM), Reload, fingerprint(),
             flag("--tls-ca-file", "FILE",
-                "The CAs that sign the TLS certificates of clients and of other agents")
+                "The CAs that sign the TLS certificates of clients and of other agents"),
+            about("The CAs that sign the TLS certificates of clients, and of the agents at which \
+                this host enrols.")
         };
         pub verify_clients: bool => {
             "tls_verify_clients", boolean(), Reload,
             switch("--tls-verify-clients",
-                "Require a client certificate on both TLS ports; needs --tls-ca-file")
+                "Require a client certificate on both TLS ports; needs --tls-ca-file"),
+            about("Whether both TLS ports require a client certificate (mTLS). It needs \
+                `tls_ca_file`.")
         };
     }
 }
@@ -118,12 +124,17 @@ pub(super) fn policy_row() -> Row {
         let none = if all.is_acl_chosen { "off" } else { "" };
         all.acl_default_policy.map_or(none, DefaultPolicy::as_str).to_owned()
     };
-    Row::joint("acl_default_policy", "deny, allow or off", read_default_policy, show).flag(
-        "--acl-default-policy",
-        "POLICY",
-        "deny or allow: turns ACLs on, and decides requests that no rule matches; off: applies \
+    Row::joint("acl_default_policy", "deny, allow or off", read_default_policy, show)
+        .flag(
+            "--acl-default-policy",
+            "POLICY",
+            "deny or allow: turns ACLs on, and decides requests that no rule matches; off: applies \
          none [default: as the administrators announce]",
-    )
+        )
+        .about(
+            "`deny` or `allow` turns ACLs on, and decides the requests that no rule matches. With \
+         `off`, this agent applies no ACLs.",
+        )
 }
 
 /// Checks the settings against each other. It reads no file.

@@ -13,21 +13,44 @@ settings! {
     /// What the agent answers, as opposed to where it listens and who may ask.
     pub struct DnsAnswers [dns_answers] {
         /// In lower case, without a dot at its end.
-        pub domain: String = "consul".to_owned() => { "dns_domain", domain(), Restart };
-        pub alt_domain: Option<String> => { "dns_alt_domain", domain().or_none(""), Restart };
-        /// Whether instances with a warning are left out.
-        pub only_passing: bool => { "dns_only_passing", boolean(), Restart };
-        /// Names of services in lower case, each with its TTL. One that ends with `*` is a prefix.
-        pub service_ttl: Vec<(String, Duration)> => { "dns_service_ttl", service_ttls(), Restart };
-        pub node_ttl: Duration => { "dns_node_ttl", ttl(), Restart };
-        /// How long clients may remember that a name or a record does not exist.
-        pub negative_ttl: Duration => { "dns_negative_ttl", ttl(), Restart };
-        /// Servers that resolve all other names, tried in this order.
-        pub recursors: Vec<SocketAddr> => { "dns_recursors", recursors(), Restart };
+        pub domain: String = "consul".to_owned() => {
+            "dns_domain", domain(), Restart,
+            about("The domain of all names.")
+        };
+        pub alt_domain: Option<String> => {
+            "dns_alt_domain", domain().or_none(""), Restart,
+            about("A second domain with the same names.")
+        };
+        pub only_passing: bool => {
+            "dns_only_passing", boolean(), Restart,
+            about("Whether DNS also leaves out the instances that have a warning.")
+        };
+        pub service_ttl: Vec<(String, Duration)> => {
+            "dns_service_ttl", service_ttls(), Restart,
+            about("How long clients may keep the records of services. Give one duration, or a \
+                list such as `[\"web=1s\", \"db*=30s\", \"*=5s\"]`. A service gets the TTL of \
+                the entry with its own name, or else that of the longest prefix that matches, or \
+                else 0.")
+        };
+        pub node_ttl: Duration => {
+            "dns_node_ttl", ttl(), Restart,
+            about("How long clients may keep the records of nodes and addresses. PTR records \
+                always have a TTL of 0.")
+        };
+        pub negative_ttl: Duration => {
+            "dns_negative_ttl", ttl(), Restart,
+            about("How long clients may remember that a name or a record does not exist.")
+        };
+        pub recursors: Vec<SocketAddr> => {
+            "dns_recursors", recursors(), Restart,
+            about("The servers to which the agent forwards queries for names outside its \
+                domains, in this order. Without them, it refuses such names.")
+        };
         pub recursor_timeout: Duration = Duration::from_secs(2) => {
             "dns_recursor_timeout",
             duration("a duration from 1ms to 30s", Duration::from_millis(1)..=Duration::from_secs(30)),
-            Restart
+            Restart,
+            about("How long the agent waits for each of `dns_recursors`.")
         };
     }
 }

@@ -110,7 +110,8 @@ impl Loaded {
                 handler.watch.as_ref().map_or("", Watch::shown).to_owned(),
             ];
             let unused = if handler.watch.is_some() { &NOT_WITH_WATCH[..] } else { &["watch"] };
-            for (key, value) in KEYS.into_iter().zip(values).filter(|it| !unused.contains(&it.0)) {
+            let keys = KEYS.into_iter().map(|(key, _)| key);
+            for (key, value) in keys.zip(values).filter(|it| !unused.contains(&it.0)) {
                 let key = full_key(at, key);
                 let origin = self.origin(&key).to_string();
                 rows.push((key, value, origin));
@@ -248,7 +249,7 @@ fn set(
         "concurrency" => handler.concurrency = number(1..=64)?,
         "queue" => handler.queue = number(1..=10_000)?,
         _ => {
-            let advice = slips::advice(key, &KEYS);
+            let advice = slips::advice(key, &KEYS.map(|(key, _)| key));
             return Err(Failure::Misuse(format!(
                 "{origin}: unknown key {key:?} in [[handlers]]: {advice}"
             )));
@@ -353,7 +354,36 @@ fn full_key(at: usize, key: &str) -> String {
 
 /// A file with more handlers is refused.
 const HANDLERS_MAX: usize = 256;
-const KEYS: [&str; 7] = ["on", "run", "timeout", "output_bytes", "concurrency", "queue", "watch"];
+/// Each key with what the manual says about it.
+pub(super) const KEYS: [(&str, &str); 7] = [
+    (
+        "on",
+        "The queries, events or member changes for which the program runs. A handler needs \
+         either `on` or `watch`.",
+    ),
+    (
+        "run",
+        "The program and its arguments, which no shell reads. A relative path starts at the \
+         agent's working directory.",
+    ),
+    ("timeout", "A longer run is killed. The default is `30s`."),
+    (
+        "output_bytes",
+        "A run that writes more than this to standard output, or to standard error, is killed. \
+         The default is 1048576.",
+    ),
+    (
+        "concurrency",
+        "How many runs may be active at once. The default is 4 for a handler of queries only, \
+         and otherwise 1.",
+    ),
+    ("queue", "How many runs may wait. The default is 1000."),
+    (
+        "watch",
+        "The data whose changes run the program, in the fields of a Consul watch, such as `{ \
+         type = \"key\", key = \"app/color\" }`.",
+    ),
+];
 const NOT_WITH_WATCH: [&str; 3] = ["on", "concurrency", "queue"];
 const WATCH_EXPECTED: &str = "a line such as watch = { type = \"key\", key = \"app/color\" }";
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(86_400);

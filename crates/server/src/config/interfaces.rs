@@ -38,12 +38,18 @@ pub(super) fn rows() -> [Row; 2] {
             "ADDR[:PORT]",
             "Address, interface or network for gossip [default: 0.0.0.0:7946, without a keyring \
              127.0.0.1:7946]",
+        ).about(
+            "The address for gossip, over UDP and TCP. The default is `[::]:7946` if the host, \
+             `advertise` or the addresses in `join` have only IPv6.",
         ),
         Row::joint("advertise", to_advertise, read_advertise, show_advertise).flag(
             "--advertise",
             "ADDR[:PORT]",
             "Address, interface or network at which others reach this node [default: that of \
              --bind, or towards --join]",
+        ).about(
+            "The address at which other members reach this node. If `bind` is a wildcard, the \
+             agent chooses an address of the host. The port defaults to that of `bind`.",
         ),
     ]
 }

@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 
 pub(super) const KEY: &str = "join_command";
+pub(super) const ABOUT: &str = "A program that prints further seeds, with its arguments. It has \
+    no flag and no variable.";
 
 /// Whether `HOST:PORT` is on loopback.
 pub(crate) fn is_local(seed: &str) -> bool {

@@ -14,19 +14,32 @@ settings! {
     #[derive(PartialEq)]
     pub struct MirrorSettings [mirror] {
         /// Without it, the others have no effect.
-        pub(crate) consul: Option<ConsulUrl> => { "mirror_consul", url().or_none("off"), Reload };
-        pub(crate) token_file: Option<PathBuf> => {
-            "mirror_consul_token_file", secret_path(FILE), Reload
+        pub(crate) consul: Option<ConsulUrl> => {
+            "mirror_consul", url().or_none("off"), Reload,
+            about("The URL of a Consul agent, whose services this agent offers as its own. The \
+                files for it are read again at each reload, and for each new connection to \
+                Consul.")
         };
-        pub(crate) ca_file: Option<PathBuf> => { "mirror_consul_ca_file", secret_path(PEM), Reload };
+        pub(crate) token_file: Option<PathBuf> => {
+            "mirror_consul_token_file", secret_path(FILE), Reload,
+            about("A file with one token of Consul that can read all services and the node. \
+                Other users must not be able to read the file.")
+        };
+        pub(crate) ca_file: Option<PathBuf> => {
+            "mirror_consul_ca_file", secret_path(PEM), Reload,
+            about("The CAs that verify Consul's certificate, instead of those of the system.")
+        };
         pub(crate) cert_file: Option<PathBuf> => {
-            "mirror_consul_cert_file", secret_path(PEM), Reload
+            "mirror_consul_cert_file", secret_path(PEM), Reload,
+            about("A client certificate, if Consul requires one.")
         };
         pub(crate) key_file: Option<PathBuf> => {
-            "mirror_consul_key_file", secret_path(PEM), Reload
+            "mirror_consul_key_file", secret_path(PEM), Reload,
+            about("The private key of `mirror_consul_cert_file`.")
         };
         pub(crate) server_name: Option<String> => {
-            "mirror_consul_server_name", server_name().or_none(""), Reload
+            "mirror_consul_server_name", server_name().or_none(""), Reload,
+            about("The name that Consul's certificate must have, instead of the host in the URL.")
         };
     }
 }

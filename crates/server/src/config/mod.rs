@@ -4,6 +4,7 @@
 pub mod access;
 pub mod consul;
 pub mod data_dir;
+pub mod described;
 mod dev;
 pub mod dns;
 pub mod elsewhere;

@@ -9,6 +9,8 @@ use super::kinds::{Form, Kind};
 pub(super) struct Row {
     /// The key in the file, with its section.
     pub(super) key: &'static str,
+    /// What the manual says about it.
+    pub(super) about: &'static str,
     pub(super) expected: &'static str,
     pub(super) form: Form,
     pub(super) effect: Effect,
@@ -129,6 +131,7 @@ impl Row {
     ) -> Row {
         Row {
             key,
+            about: "",
             expected,
             form: Form::Text,
             effect: Effect::Restart,
@@ -139,6 +142,10 @@ impl Row {
             copy: Box::new(|_, _| unreachable!("a reload leaves this setting as it is")),
             path: Box::new(|_| None),
         }
+    }
+
+    pub(super) fn about(self, about: &'static str) -> Row {
+        Row { about, ..self }
     }
 
     pub(super) fn flag(self, name: &'static str, value: &'static str, help: &'static str) -> Row {

@@ -18,29 +18,40 @@ settings! {
         pub mode: Signatures => {
             "signatures", word("off, warn or require", |text| text.parse().ok()), SignedReload,
             flag("--signatures", "MODE", "off, warn or require: whether members must prove with a \
-                certificate who they are [default: off]")
+                certificate who they are [default: off]"),
+            about("Whether members must prove with a certificate who they are. `warn` and \
+                `require` need `certificate`, `authorities` and a keyring. Turning signatures on \
+                or off needs a restart, and a data directory that was used with them needs an \
+                explicit `off`.")
         };
         pub certificate: Option<PathBuf> => {
             "certificate", path("the path of a file that `tidings authority issue NAME` makes"),
             SignedReload, fingerprint(),
             flag("--certificate", "FILE", "The key and the certificate of this node. \
-                `tidings authority issue NAME` makes the file")
+                `tidings authority issue NAME` makes the file"),
+            about("The key and the certificate with which this node signs.")
         };
         pub authorities: Option<PathBuf> => {
             "authorities", path("the path of a file that `tidings authority init` makes"),
             SignedReload, fingerprint(),
             flag("--authorities", "FILE", "The authorities file: the trusted signing CAs and their \
-                revocations. `tidings authority init` makes the file")
+                revocations. `tidings authority init` makes the file"),
+            about("The authorities file, which has the trusted signing CAs and their \
+                revocations.")
         };
         /// In order, and each only once.
         pub protected: Vec<String> => {
             "protected_keyspaces", protected(), SignedReload,
             flag("--protect", "KEYSPACE",
                 "Show in this keyspace only what a publisher has signed; may be repeated"),
-            not_empty()
+            not_empty(),
+            about("The keyspaces that show only what a publisher has signed. `flags` cannot be \
+                one of them.")
         };
         pub issuer_groups: Option<PathBuf> => {
-            "issuer_groups", path(OF_SETUP), Reload, fingerprint()
+            "issuer_groups", path(OF_SETUP), Reload, fingerprint(),
+            about("The issuers (intermediate CAs) and the secrets of all groups of hosts that \
+                enrol at this agent.")
         };
         pub enrolment: EnrolmentSettings, rows: EnrolmentSettings::rows();
     }
@@ -52,16 +63,30 @@ settings! {
     pub struct EnrolmentSettings [signatures.enrolment] {
         pub issuer_key: Option<PathBuf> => {
             "issuer_key", path("the path of a file that `tidings authority delegate NAME` makes"),
-            Restart
+            Restart,
+            about("The key of an issuer (intermediate CA), with which this agent enrols hosts.")
         };
         /// `HOST:PORT` of each agent that this one asks for its certificates.
-        pub issuers: Vec<String> => { "enrol", issuers(), Restart };
+        pub issuers: Vec<String> => {
+            "enrol", issuers(), Restart,
+            about("The issuers that give this node its certificate. It needs `tls_ca_file`.")
+        };
         pub token_file: Option<PathBuf> => {
             "enrol_token_file", secret_path("the path of a file that holds one token"), Restart,
-            fingerprint()
+            fingerprint(),
+            about("The token with which this host enrols.")
         };
-        pub succession: Option<PathBuf> => { "enrol_succession", path(OF_SETUP), Restart };
-        pub gets_secrets: bool => { "enrol_secrets", boolean(), Restart };
+        pub succession: Option<PathBuf> => {
+            "enrol_succession", path(OF_SETUP), Restart,
+            about("The file with which this host follows rotations of the CAs. It overrides \
+                `tls_ca_file` and the keys in `authorities`, and needs `enrol` and `data_dir`.")
+        };
+        pub gets_secrets: bool => {
+            "enrol_secrets", boolean(), Restart,
+            about("Whether the host gets its keyring from the issuers, and also the tokens for \
+                DNS and metrics, which add to those of `http_tokens`. It needs \
+                `enrol_succession` and `acl_default_policy`, and `keyring` must not be set.")
+        };
         /// It follows from `succession` and other settings.
         pub following: Option<Following>;
     }

@@ -16,29 +16,58 @@ use crate::failure::Failure;
 
 settings! {
     pub struct SiteSettings [sites] {
-        /// The address in the pool. Without one, the agent is no gateway.
         pub bind: Option<SocketAddr> => {
             "wan", port("IP:PORT such as 0.0.0.0:7947, or off", PORT_DEFAULT), Restart,
             flag("--wan", "IP[:PORT]", "Be a gateway to other sites (WAN federation), at this \
-                address; needs --data-dir [default: off]")
+                address; needs --data-dir [default: off]"),
+            about("With an address, the agent is a gateway to other sites (WAN federation). The \
+                gateways of all sites form a cluster of their own, the WAN pool. It needs an \
+                explicit `data_dir`, and the port defaults to 7947.")
         };
-        advertise: Option<String> => { "wan_advertise", advertised().or_none("auto"), Restart };
+        advertise: Option<String> => {
+            "wan_advertise", advertised().or_none("auto"), Restart,
+            about("The address at which other gateways reach this one.")
+        };
         pub join: Vec<String> => {
             "wan_join", trimmed("HOST:PORT such as 10.1.0.7:7947", contact).list(), Restart,
             flag("--wan-join", "HOST:PORT",
-                "A gateway of another site, retried forever; may be repeated")
+                "A gateway of another site, retried forever; may be repeated"),
+            about("Gateways of other sites. If none answers, this gateway starts a WAN pool \
+                within 30 s, and keeps trying them.")
         };
         pub keyring: Option<PathBuf> => {
             "wan_keyring", path(KEYRING), Restart,
             flag("--wan-keyring", "FILE",
-                "Encrypt between gateways with the keys of this file, the same in all sites")
+                "Encrypt between gateways with the keys of this file, the same in all sites"),
+            about("The keys that encrypt the WAN pool, which are the same in all sites. Without \
+                them, `wan` must be on loopback, unless `plaintext` is set. A reload reads the \
+                file again, although another path needs a restart.")
         };
-        allow: Vec<IpNet> => { "wan_allow", networks(), Restart };
-        pub certificate: Option<PathBuf> => { "wan_certificate", path(OF_AUTHORITY), Restart };
-        authorities: Option<PathBuf> => { "wan_authorities", path(OF_AUTHORITY), Restart };
-        pub access: WanAccess => { "wan_access", access(), Restart };
+        allow: Vec<IpNet> => {
+            "wan_allow", networks(), Restart,
+            about("The networks that the WAN pool may use, which must include this gateway's. \
+                Without a list, it may use all.")
+        };
+        pub certificate: Option<PathBuf> => {
+            "wan_certificate", path(OF_AUTHORITY), Restart,
+            about("This gateway's certificate for the name `NODE.SITE`. With it, \
+                `wan_authorities` and `wan_keyring`, the WAN pool requires certificates. A \
+                reload reads the file again, although another path needs a restart.")
+        };
+        authorities: Option<PathBuf> => {
+            "wan_authorities", path(OF_AUTHORITY), Restart,
+            about("The authorities file with the CAs that the WAN pool trusts.")
+        };
+        pub access: WanAccess => {
+            "wan_access", access(), Restart,
+            about("What other sites may do in this one.")
+        };
         /// Each site with a prefix of its keys.
-        keep: Vec<(String, String)> => { "wan_keep", kept_prefixes(), Restart };
+        keep: Vec<(String, String)> => {
+            "wan_keep", kept_prefixes(), Restart,
+            about("The prefixes of other sites whose keys this gateway keeps on disk, such as \
+                `west:config/`.")
+        };
     }
 }
 

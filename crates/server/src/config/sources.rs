@@ -54,7 +54,7 @@ fn misspelt(name: &str, known: &[String]) -> Option<String> {
     let expected = match distance(closest) {
         0 => return None,
         wrong if wrong <= in_gossip.unwrap_or(key).len().div_ceil(4) => closest,
-        _ if in_gossip.is_some() => "a setting of docs/operating/tuning.md",
+        _ if in_gossip.is_some() => "a setting of docs/reference/settings.md",
         _ => return None,
     };
     Some(format!("unknown environment variable {name}: expected {expected}"))
@@ -169,7 +169,7 @@ impl File<'_> {
         if !is_bare || ["", "gossip.", "keyspace."].contains(&prefix) {
             return Ok(());
         }
-        let is_own = prefix != "tags." && KEYSPACE_KEYS.contains(&&*text::word(name));
+        let is_own = prefix != "tags." && KEYSPACE_KEYS.iter().any(|it| it.0 == text::word(name));
         let Some(place) = slips::place_of(name).filter(|_| !is_own) else { return Ok(()) };
         let (origin, section) = (self.origin(before.len()), prefix.trim_end_matches('.'));
         let text = format!("{origin}: {name} is in [{section}], but the setting belongs {place}");
@@ -256,7 +256,18 @@ fn known(key: &str, origin: &Origin) -> Result<(), Failure> {
     Err(Failure::Misuse(format!("{origin}: unknown key {name:?}{place}: {advice}")))
 }
 
-const KEYSPACE_KEYS: [&str; 5] = ["kind", "consistency", "lifetime", "mode", "hot"];
+/// Each key of `[keyspace.NAME]` with what the manual says about it.
+pub(super) const KEYSPACE_KEYS: [(&str, &str); 5] = [
+    (
+        "kind",
+        "The type of the values: `any`, `lww`, `register`, `counter`, `set`, `flag`, `map`, \
+         `max` or `min`.",
+    ),
+    ("consistency", "The order in which readers see writes: `eventual` or `causal`."),
+    ("lifetime", "The default TTL of plain values, such as `60s`. With `0s`, they do not expire."),
+    ("mode", "How updates travel with `broadcast = \"gossip\"`: `push`, `pull` or `push-pull`."),
+    ("hot", "Whether members that read a key often receive its updates first."),
+];
 
 /// Converts a value of the file to the text that a flag would have.
 fn plain(value: &DeValue<'_>, key: &str, origin: &Origin) -> Result<String, Failure> {

@@ -7,8 +7,6 @@ use super::access::{DefaultPolicy, Recheck};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stance {
-    /// An agent of 0.8 that ignores the ACLs of its cluster, because its settings name none.
-    Unset,
     Off,
     Applies(DefaultPolicy, Recheck),
     /// It applies what others announce, so nobody may follow it in turn.
@@ -26,7 +24,6 @@ impl Stance {
     pub(crate) fn read(tag: &str) -> Option<Stance> {
         let mut words = tag.split(' ');
         let default = match words.next()? {
-            "unset" => return Some(Stance::Unset),
             "off" => return Some(Stance::Off),
             "allow" => DefaultPolicy::Allow,
             "deny" => DefaultPolicy::Deny,
@@ -43,7 +40,6 @@ impl Stance {
 impl fmt::Display for Stance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Stance::Unset => f.write_str("unset"),
             Stance::Off => f.write_str("off"),
             Stance::Follows(default) => write!(f, "{default} off follows"),
             Stance::Applies(default, recheck) => write!(f, "{default} {}", recheck.as_str()),

@@ -8,9 +8,10 @@ pub mod hcl; // public for its fuzz target
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tidings_settings::duration;
 
@@ -87,7 +88,7 @@ impl Fields {
 
     /// The path of a field and its value, if it is present and not null.
     fn find(&self, name: &str) -> Option<(String, &Value)> {
-        locked(&self.asked).insert(name.to_owned());
+        self.asked.lock().insert(name.to_owned());
         let (spelled, value) = self.values.get(&plain(name))?;
         Some((format!("{}{spelled}", self.path), value))
     }
@@ -254,7 +255,7 @@ impl Fields {
 
     /// The names of the fields that are set and that nobody has asked for.
     pub(crate) fn unused(&self) -> Vec<String> {
-        let asked: BTreeSet<String> = locked(&self.asked).iter().map(|name| plain(name)).collect();
+        let asked: BTreeSet<String> = self.asked.lock().iter().map(|name| plain(name)).collect();
         let unused = self.values.iter().filter(|(key, _)| !asked.contains(*key));
         unused.filter(|(_, (_, value))| !is_zero(value)).map(|(_, (name, _))| short(name)).collect()
     }
@@ -290,7 +291,7 @@ impl Fields {
     }
 
     pub(crate) fn note_flaw(&self, flaw: String) {
-        let mut flaws = locked(&self.flaws);
+        let mut flaws = self.flaws.lock();
         if flaws.len() < WARNINGS_MAX {
             flaws.push(flaw);
         }
@@ -298,24 +299,24 @@ impl Fields {
 
     /// The flaws of the whole document since the last call.
     pub(crate) fn take_flaws(&self) -> Vec<String> {
-        std::mem::take(&mut locked(&self.flaws))
+        std::mem::take(&mut self.flaws.lock())
     }
 
     /// Fails if the document has a flaw so far.
     pub fn refuse_flaws(&self) -> Result<(), String> {
-        locked(&self.flaws).first().cloned().map_or(Ok(()), Err)
+        self.flaws.lock().first().cloned().map_or(Ok(()), Err)
     }
 
     /// The known name of which this one is a misspelling.
     pub(crate) fn meant(&self, name: &str) -> Option<String> {
         let name = plain(name);
         let distance = |known: &String| strsim::damerau_levenshtein(&plain(known), &name);
-        let nearest = locked(&self.asked).iter().min_by_key(|known| distance(known)).cloned();
+        let nearest = self.asked.lock().iter().min_by_key(|known| distance(known)).cloned();
         nearest.filter(|known| distance(known) <= 1 + known.len() / 8)
     }
 
     pub(crate) fn note(&self, warning: String) {
-        let mut warnings = locked(&self.warnings);
+        let mut warnings = self.warnings.lock();
         match warnings.len() {
             ..WARNINGS_MAX => warnings.push(warning),
             WARNINGS_MAX => warnings.push("further warnings are left out".to_owned()),
@@ -325,12 +326,8 @@ impl Fields {
 
     /// The warnings about the whole document so far.
     pub fn warnings(&self) -> Vec<String> {
-        locked(&self.warnings).clone()
+        self.warnings.lock().clone()
     }
-}
-
-fn locked<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Repeated blocks of HCL are one object, unless they contradict each other.

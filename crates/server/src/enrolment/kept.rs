@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidings::signatures::succession::Link;
 use tidings_files::{Replacement, if_present, private};
@@ -41,7 +41,7 @@ static WRITING: Mutex<()> = Mutex::new(());
 impl Kept {
     /// Reads the state, and derives the other files from it and from the image.
     pub(super) fn restore(place: &Following) -> Result<Kept, String> {
-        let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = WRITING.lock();
         let mut kept = Kept {
             link: link_of_image(place)?,
             handout: Handout::default(),
@@ -65,7 +65,7 @@ impl Kept {
 
     /// Returns whether any file has changed.
     pub(super) fn save(&self, place: &Following) -> Result<bool, String> {
-        let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = WRITING.lock();
         let Kept { link, handout, source, revoked } = self.clone();
         let state = StateFile { version: VERSION, link: link.text(), handout, source, revoked };
         let json = serde_json::to_string(&state).expect("texts are JSON");

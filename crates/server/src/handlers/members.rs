@@ -69,7 +69,7 @@ impl Roster {
 }
 
 pub(super) fn is_live(member: &Member) -> bool {
-    matches!(member.status, Status::Alive | Status::Suspect)
+    member.status.is_live()
 }
 
 /// A member fails before it is reaped, which is also the order of the alphabet.

@@ -20,6 +20,7 @@ use tidings::Node;
 use tokio::sync::{mpsc, oneshot};
 
 use self::dispatcher::{Dispatcher, Update};
+pub(crate) use self::watch::is_failing;
 pub use self::watch::{Answer, Read};
 use crate::checks::Registrar;
 use crate::children;

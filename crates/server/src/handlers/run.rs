@@ -13,19 +13,25 @@ use crate::config::handlers::Handler;
 use crate::config::program;
 use crate::text::escaped;
 
-/// `variables` describe the agent.
-pub(super) async fn run(handler: &Handler, job: Job, variables: Vec<(String, String)>) {
+/// `variables` describe the agent. Returns the reason for a failure, which is in the log already.
+pub(super) async fn run(
+    handler: &Handler,
+    job: Job,
+    variables: Vec<(String, String)>,
+) -> Option<String> {
     RUNS.fetch_add(1, Ordering::Relaxed);
     let result = execute(handler, &job, variables).await;
     if let Err(reason) = &result {
         FAILURES.fetch_add(1, Ordering::Relaxed);
         tracing::warn!("handler {:?} failed for {}: {reason}", handler.run[0], job.describe());
     }
+    let failure = result.as_ref().err().cloned();
     match (job, result) {
         (Job::Query(request), Ok(answer)) => request.answer(answer),
         (Job::Query(request), Err(reason)) => request.fail(reason),
         (Job::Event(_) | Job::Members(_) | Job::Watch { .. }, _) => {}
     }
+    failure
 }
 
 /// Returns the standard output, or one line that says what went wrong.

@@ -1,9 +1,10 @@
 //! Grants the locks on keys to the agents that ask this one.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tidings::questions::Question;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -62,7 +63,7 @@ impl Coordinator {
     }
 
     fn table(&self) -> MutexGuard<'_, LockTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

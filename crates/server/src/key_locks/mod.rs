@@ -7,9 +7,10 @@ mod coordinator;
 mod table;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tidings::{Node, NodeId, Status};
 use tidings_proto::base::hash::HashKey;
 use tokio::runtime::Handle;
@@ -64,7 +65,7 @@ impl KeyLocks {
         });
 
         let in_order = ring.read_layout().members().iter().filter_map(|it| members.get(&it.name));
-        let live = in_order.filter(|it| matches!(it.status, Status::Alive | Status::Suspect));
+        let live = in_order.filter(|it| it.status.is_live());
         live.map(|member| member.id).find(|id| !silent_at.contains_key(id))
     }
 
@@ -78,7 +79,7 @@ impl KeyLocks {
     }
 
     fn silent_at(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
-        self.silent_at.lock().unwrap_or_else(PoisonError::into_inner)
+        self.silent_at.lock()
     }
 }
 

@@ -1,10 +1,11 @@
 //! Gives log lines to clients that follow the log. Each has its own level and a bounded queue.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::SystemTime;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 use tracing::Level;
 use tracing_subscriber::filter::LevelFilter;
@@ -114,7 +115,7 @@ fn message(line: &[u8]) -> Arc<str> {
 }
 
 fn queues() -> MutexGuard<'static, Vec<Queue>> {
-    QUEUES.lock().unwrap_or_else(PoisonError::into_inner)
+    QUEUES.lock()
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! Runs a query over several sites: its home first, and then those of its fail-over in order.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tidings::sites::{Content, CopyReader, Fault, SiteError, Topic};
 use tokio::time::{Instant, timeout_at};
 
@@ -45,7 +46,7 @@ impl Queries {
         let copy = self.node.sites().copy(site, Topic::Queries).map_err(QueryError::Site)?;
         let held = copy.settled().await;
         let content = held.usable(true).map_err(QueryError::Site)?;
-        let mut tables = self.foreign.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.foreign.lock();
         let (source, table) = tables.entry(site.to_ascii_lowercase()).or_default();
         if source.as_ptr() != Arc::as_ptr(content) {
             // Agents that create queries at the same time can exceed the limit a little.

@@ -19,8 +19,9 @@ mod selection;
 mod table;
 mod template;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tidings::Node;
 use tidings::services::Catalog;
 
@@ -75,7 +76,7 @@ impl Queries {
 
     /// The queries of this site. While a caller holds the table, a change has to copy it.
     pub fn table(&self) -> Arc<Table> {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.lock();
         let stored = Arc::clone(&self.catalog.queries().borrow());
         if table.index != stored.index {
             Arc::make_mut(&mut table).follow(&stored);

@@ -1,8 +1,9 @@
 //! Chooses the instances of a service that a query wants.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tidings::services::lookup::{Chosen, CutOff, Fitness, Freshness, choose, fitness};
 use tidings::services::{Health, PackedInstance, PackedListing};
 use tokio::time::Instant;
@@ -46,7 +47,7 @@ impl Selections {
             return wanted.select(listing, rights);
         }
 
-        let locked = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let locked = || self.0.lock();
         let rules =
             [Resource::Node, Resource::Service].map(|resource| rights.fingerprint(resource));
         let weak = Arc::downgrade(listing);

@@ -6,10 +6,11 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, Join, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -91,7 +92,7 @@ struct Running(Arc<Mutex<Option<Box<FallibleAccept<Socket>>>>>);
 
 impl Running {
     fn poll(&self, cx: &mut Context<'_>) -> Poll<Outcome> {
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.0.lock() {
             Some(accept) => Pin::new(accept).poll(cx).map_ok(Box::new),
             None => Poll::Pending, // the task is being aborted
         }
@@ -101,7 +102,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         // A port must not wait for a signature. If the thread is making one, it drops its copy next.
-        if let Ok(mut accept) = self.0.try_lock() {
+        if let Some(mut accept) = self.0.try_lock() {
             *accept = None;
         }
     }

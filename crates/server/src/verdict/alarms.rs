@@ -2,8 +2,8 @@
 
 use tidings::alarms::{lacks_token, with_names};
 use tidings::watch::Alarm;
+use tidings_proto::base::limited::MEMORY;
 use tidings_proto::io::JoinFailure;
-use tidings_proto::state::room::MEMORY;
 
 use super::facts::Facts;
 use super::gossip::failed_command;

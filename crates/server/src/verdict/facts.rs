@@ -12,6 +12,7 @@ use super::differences::Difference;
 use super::gaps::Gaps;
 use super::zones::Concentration;
 use crate::api::keyspace::KeyspaceUsage;
+use crate::api::overview::FailingChecks;
 use crate::tls::Ending;
 
 #[derive(Default)]
@@ -187,6 +188,10 @@ pub struct Services {
     pub stranded: usize,
     /// The others of which a check warns or fails on a live member.
     pub ailing: Vec<String>,
+    /// Those of all services.
+    pub instances: usize,
+    /// They may be too few for a problem.
+    pub failing_checks: FailingChecks,
 }
 
 /// The checks of external nodes that should run, and do not.
@@ -271,7 +276,6 @@ pub struct Ring {
     pub full: Vec<String>,
     pub failed_disks: Vec<String>,
     pub awaits_migration: bool,
-    pub migration_obstacle: Option<String>,
     pub is_changing: bool,
     pub tombstones: Vec<Tombstones>,
     /// That of `tidings ring status`.

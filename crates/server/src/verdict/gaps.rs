@@ -11,8 +11,6 @@ use crate::config::stance::Stance;
 /// The names of live members, by what they lack.
 #[derive(Default)]
 pub struct Gaps {
-    /// Agents of 0.8 without `acl_default_policy`.
-    pub(super) unapplied: Vec<String>,
     /// They allow by default, while another member denies.
     pub(super) allowing: Vec<String>,
     /// Voters, spares and stores without rechecks, while `rechecking` uses them.
@@ -48,31 +46,24 @@ impl Gaps {
             let sends_none = matches!(stance, Some(Stance::Applies(_, Recheck::Off)));
             let add =
                 |names: &mut Vec<String>, is_so: bool| names.extend(is_so.then(|| name.into()));
-            add(&mut gaps.unapplied, stance == Some(Stance::Unset));
             add(&mut gaps.allowing, some_deny && allows);
             add(&mut gaps.unchecked, gaps.rechecking.is_some() && keeps_data && !checks);
             add(&mut gaps.tokenless, some_refuse && !keeps_data && sends_none);
         }
-        for names in
-            [&mut gaps.unapplied, &mut gaps.allowing, &mut gaps.unchecked, &mut gaps.tokenless]
-        {
+        for names in [&mut gaps.allowing, &mut gaps.unchecked, &mut gaps.tokenless] {
             names.sort();
         }
         gaps
     }
 
     pub fn is_empty(&self) -> bool {
-        let lists = [&self.unapplied, &self.allowing, &self.unchecked, &self.tokenless];
+        let lists = [&self.allowing, &self.unchecked, &self.tokenless];
         lists.iter().all(|names| names.is_empty())
     }
 }
 
-pub(super) fn problems(gaps: &Gaps) -> [Option<Problem>; 4] {
+pub(super) fn problems(gaps: &Gaps) -> [Option<Problem>; 3] {
     let at = |names: &[String]| (!names.is_empty()).then(|| listed(names));
-    let unapplied = at(&gaps.unapplied).map(|names| {
-        let what = format!("the cluster has ACLs, but they are not applied at {names}");
-        rows::ACL_NOT_APPLIED.problem(&what)
-    });
     let allowing = at(&gaps.allowing).map(|names| {
         let what = format!("other agents deny by default, but the default is `allow` at {names}");
         rows::ACL_DEFAULTS_DIFFER.problem(&what)
@@ -88,5 +79,5 @@ pub(super) fn problems(gaps: &Gaps) -> [Option<Problem>; 4] {
         let what = format!("voters or replicas require tokens, but none are sent by {names}");
         rows::ACL_TOKENS_NOT_SENT.problem(&what)
     });
-    [unapplied, unchecked, tokenless, allowing]
+    [unchecked, tokenless, allowing]
 }

@@ -8,6 +8,7 @@ use tidings_proto::base::shell::word;
 use super::facts::{Cut, Facts, Outnumbered, Overdue, Own, Services, SignedLag};
 use super::rows::{self, Row};
 use super::words::{expiry, listed, some_have};
+use crate::api::verdict::ProblemSubject;
 use crate::api::verdict::{Level, Problem};
 
 /// The alarms that explain why an agent cannot join, the most telling first.
@@ -151,7 +152,8 @@ pub(super) fn failed(Facts { own, members, failed, .. }: &Facts) -> Option<Probl
         "start {first} or repair its network; `tidings why {first}` has the evidence. If it is \
          gone for good, run `tidings force-leave {first}`"
     );
-    let mut problem = rows::MEMBERS_FAILED.problem(&what).advising(&next);
+    let mut problem =
+        rows::MEMBERS_FAILED.problem(&what).advising(&next).about_member(failed.first());
     if own.is_isolated {
         problem.cost += " This agent cannot tell them from the other side of a network partition, \
             so it refuses consistent reads, receipts, complete backups and changes of ACLs.";
@@ -187,7 +189,8 @@ pub(super) fn services(facts: &Facts) -> [Option<Problem>; 2] {
             format!("run `tidings why --service {}` to see the checks", word(names.first()?));
         let what =
             format!("{} {state}: {}", some_have(names.len(), *total, "service"), listed(names));
-        Some(row.problem(&what).advising(&next))
+        let subject = names.first().cloned().map(ProblemSubject::Service);
+        Some(Problem { subject, ..row.problem(&what).advising(&next) })
     };
 
     let none = of(unavailable, rows::SERVICE_UNAVAILABLE, "no healthy instance");

@@ -27,7 +27,8 @@ use std::cmp::Reverse;
 
 pub use self::cluster::Report;
 
-use self::facts::Facts;
+use self::facts::{Facts, Services};
+use crate::api::overview::FailingChecks;
 use crate::api::verdict::{Level, Problem, Verdict};
 
 /// The verdict of this agent, with that of the cluster inside it.
@@ -91,14 +92,32 @@ fn sort(problems: &mut [Problem]) {
 }
 
 fn all_is_well(facts: &Facts) -> String {
-    let services = match facts.services.total {
-        0 => "",
-        1 => ", and the service is healthy",
-        _ => ", and all services are healthy",
+    let services = match (failing_checks(&facts.services), facts.services.total) {
+        (Some(who), _) => &format!(", but {who} a check that does not pass"),
+        (None, 0) => "",
+        (None, 1) => ", and the service is healthy",
+        (None, _) => ", and all services are healthy",
     };
     match facts.members {
         1 => format!("One member is alive{services}."),
         count if facts.expected_losses > 0 => format!("{count} members are alive{services}."),
         count => format!("All {count} members are alive{services}."),
+    }
+}
+
+/// Such as "1 node has". It names nobody, because every reader of the verdict gets this sentence.
+fn failing_checks(services: &Services) -> Option<String> {
+    let FailingChecks { instances, nodes } = services.failing_checks;
+    let of_instances = words::some_have(instances, services.instances, "service instance");
+    match (nodes, instances) {
+        (0, 0) => None,
+        (0, _) => Some(of_instances),
+        (1, 0) => Some("1 node has".to_owned()),
+        (_, 0) => Some(format!("{nodes} nodes have")),
+        _ => Some(format!(
+            "{nodes} node{} and {instances} of {} service instances have",
+            if nodes == 1 { "" } else { "s" },
+            services.instances
+        )),
     }
 }

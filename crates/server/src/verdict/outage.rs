@@ -65,7 +65,7 @@ pub(super) fn reword(joined: &mut Problem, parts: &[Problem], facts: &Facts) {
     if !SELF_EXPLAINING.iter().any(|row| joined.is(row))
         && let Some(remedy) = way_out(facts)
     {
-        joined.next = sentence(&remedy);
+        *joined = joined.clone().advising(&remedy).about_member(down.first());
     }
 }
 

@@ -42,7 +42,12 @@ fn voters(log: &Log) -> Option<Problem> {
             None => SEE_LOG.to_owned(),
         };
         let what = format!("the Raft log has no quorum{why}");
-        return Some(rows::CONSENSUS_NO_QUORUM.problem(&what).advising(&next));
+        return Some(
+            rows::CONSENSUS_NO_QUORUM
+                .problem(&what)
+                .advising(&next)
+                .about_member(unlinked(&log.absent)),
+        );
     }
     log.absent.first()?;
     let what = format!("{} trouble{why}", some_have(log.absent.len(), log.voters.len(), "voter"));
@@ -54,7 +59,13 @@ fn voters(log: &Log) -> Option<Problem> {
         true => link(&log.absent).unwrap_or_else(|| SEE_LOG.to_owned()),
         false => start("To replace a voter, run `tidings consensus voters set VOTER...`"),
     };
-    Some(rows::CONSENSUS_VOTER_SILENT.problem(&what).costing(cost).advising(&next))
+    Some(
+        rows::CONSENSUS_VOTER_SILENT
+            .problem(&what)
+            .costing(cost)
+            .advising(&next)
+            .about_member(unlinked(&log.absent)),
+    )
 }
 
 fn recovery(log: &Log) -> String {
@@ -112,8 +123,7 @@ fn few_owners(Ring { copies, copies_wanted, .. }: &Ring, members: usize) -> Opti
 
 fn migration(ring: &Ring) -> Option<Problem> {
     let row = rows::STORE_NOT_MIGRATED;
-    let next = ring.migration_obstacle.as_deref().unwrap_or(row.remedy);
-    ring.awaits_migration.then(|| row.problem(row.title).advising(next))
+    ring.awaits_migration.then(|| row.problem(row.title))
 }
 
 fn no_layout() -> Problem {
@@ -136,7 +146,7 @@ fn copies(ring: &Ring, log: Option<&Log>) -> Option<Problem> {
         }
         _ => ring.remedy.clone().unwrap_or_else(|| way_to_copies(ring)),
     };
-    Some(row.problem(&what).advising(&next))
+    Some(row.problem(&what).advising(&next).about_member(unlinked(&ring.absent)))
 }
 
 fn way_to_copies(ring: &Ring) -> String {
@@ -154,6 +164,11 @@ fn way_to_copies(ring: &Ring) -> String {
     } else {
         "run `tidings ring status`, which shows a repair and what it waits for".to_owned()
     }
+}
+
+/// The member that [`link`] names first.
+fn unlinked(absent: &[Absent]) -> Option<&String> {
+    absent.iter().find(|member| member.need == Need::Link).map(|member| &member.name)
 }
 
 fn link(absent: &[Absent]) -> Option<String> {

@@ -1,5 +1,6 @@
 //! The problems of an agent that runs out of room for entries or tags.
 
+use tidings_proto::base::limited;
 use tidings_proto::state::memory::ProcessMemory;
 use tidings_proto::state::room::Occupancy;
 
@@ -16,7 +17,7 @@ pub(super) fn problems(room: &Room) -> [Option<Problem>; 3] {
 fn nearly_full(crowding: &Crowding) -> Problem {
     let Occupancy { what, used, max } = crowding.limit;
     let otherwise = match what {
-        "state bytes" | "keyspace bytes" => {
+        limited::STATE_BYTES | limited::KEYSPACE_BYTES => {
             ", or raise `state_bytes_max` and `keyspace_bytes_max` on all agents"
         }
         _ => "",

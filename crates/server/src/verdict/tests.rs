@@ -125,7 +125,7 @@ fn a_leader_does_not_make_a_log_healthy() {
 }
 
 #[test]
-fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
+fn each_fault_of_access_is_a_problem_with_the_level_of_its_row() {
     let why = Some("the cause".to_owned());
     let access = Access {
         is_tls_nameless: true,
@@ -148,13 +148,12 @@ fn each_fault_of_access_is_a_problem_that_the_reference_lists() {
         audit_fault: why,
     };
     let mut facts = Facts { access, ..Facts::default() };
-    let (problems, page) =
-        (judge(&facts).problems, include_str!("../../../../docs/reference/alarms.md"));
-    assert_eq!(problems.len(), 21);
+    let problems = judge(&facts).problems;
+    assert_eq!(problems.len(), 20);
     assert_eq!(problems.iter().filter(|it| it.what.ends_with("the cause.")).count(), 5);
     for problem in problems {
-        let row = format!("| `{}` | {} |", problem.name, problem.level.as_str());
-        assert!(page.contains(&row), "{row}");
+        let level = rows::Row::named(&problem.name).map(|row| row.level);
+        assert_eq!(level, Some(problem.level), "{}", problem.name);
     }
     facts.access.tls_left = Some(Duration::ZERO);
     assert_eq!(found(&facts)[0], "critical tls_expired");

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use tidings_proto::Time;
-use tidings_proto::io::{Member, Status};
+use tidings_proto::io::Member;
 use tidings_proto::limits::WRITES_PER_COMMAND_MAX;
 use tidings_proto::node::Usage;
 
@@ -65,10 +65,8 @@ impl ProbeLoop {
             let health = view.local_health();
             let look = ProbeCount { life: world.life(host), sent, since: world.now(), health };
             let last = self.probe_counts.entry(host).or_insert(look);
-            let can_be_probed = |member: Member| {
-                matches!(member.status, Status::Alive | Status::Suspect)
-                    && member.addr != world.addr(host)
-            };
+            let can_be_probed =
+                |member: Member| member.status.is_live() && member.addr != world.addr(host);
             let idle = !view.members().any(can_be_probed) || view.left() || world.is_paused(host);
             if last.life != world.life(host) || last.sent != sent || idle {
                 *last = ProbeCount { life: world.life(host), sent, since: world.now(), health };

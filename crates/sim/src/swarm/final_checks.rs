@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tidings_proto::Config;
 use tidings_proto::base::clocks::Dot;
+use tidings_proto::base::limited;
 use tidings_proto::io::{Command, CommandError, Reply, Status};
 
 use super::excuses::ScenarioExcuse;
@@ -73,7 +74,7 @@ impl Run<'_> {
         loop {
             let write = self.world.count_start(host);
             let reply = self.world.reply_to(write);
-            let Some(Err(error @ CommandError::Full { what: "writers", .. })) = reply else {
+            let Some(Err(error @ CommandError::Full { what: limited::WRITERS, .. })) = reply else {
                 return Ok(());
             };
             if self.world.now().since(start) > HOUR {

@@ -8,6 +8,9 @@ use tidings_proto::wire::record::{
 
 use crate::record::EditError;
 
+/// The Redis port takes this promise back if an earlier part of a command has run.
+pub const UNCHANGED: &str = ", and nothing was changed";
+
 /// Only after `Unknown` may something have changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -15,7 +18,7 @@ pub enum Error {
         "the store has no layout yet: start agents with --store, and run `tidings ring commit`"
     )]
     NoRing,
-    #[error("no quorum, and nothing was changed: {}", listed(.0))]
+    #[error("no quorum{UNCHANGED}: {}", listed(.0))]
     NoQuorum(Vec<Silent>),
     #[error("no quorum, so the write may or may not take effect: {}", listed(.0))]
     Unknown(Vec<Silent>),

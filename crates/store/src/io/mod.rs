@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tidings_proto::wire::record::{Appended, Bytes, record, variants};
 
-pub use self::errors::{Error, Overload, Refusal, Silent};
+pub use self::errors::{Error, Overload, Refusal, Silent, UNCHANGED};
 pub use self::reports::{Condition, Overstep, Report, SlowDisk, Stats, Survey, Trouble};
 use crate::access::Login;
 use crate::key::{Database, Filter, Key, KeyCounts};
@@ -370,7 +370,12 @@ impl Entry {
         wall_ms: u64,
     ) -> Option<Entry> {
         let (value, excerpt) = record.select(selection, closed)?;
-        let (deadline_ms, excerpt) = (record.deadline_ms(), excerpt.map(Arc::new));
+        Some(Entry { excerpt: excerpt.map(Arc::new), ..Entry::showing(value, record, wall_ms)? })
+    }
+
+    /// This value with the lifetime of a record. `None` if that has ended.
+    pub(crate) fn showing(value: Value, record: &Record, wall_ms: u64) -> Option<Entry> {
+        let (deadline_ms, excerpt) = (record.deadline_ms(), None);
         let left_ms = deadline_ms.map(|deadline_ms| deadline_ms.saturating_sub(wall_ms));
         (!record.has_expired(wall_ms)).then_some(Entry { value, deadline_ms, left_ms, excerpt })
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidings_proto::wire::record::{Appended, record};
+use tidings_proto::wire::record::record;
 
 use super::{Refusal, Room};
 use crate::key::Key;
@@ -35,7 +35,7 @@ pub struct Report {
     pub hints: usize,
     /// Of keys and records, before compression.
     pub bytes: u64,
-    pub condition: Appended<Condition>,
+    pub condition: Condition,
 }
 
 /// What keeps a node from serving, or soon may.
@@ -51,16 +51,16 @@ pub struct Condition {
     /// The ring names this node, but with the id of a store that it has lost.
     pub is_stranger: bool,
     /// The keys in which its last checks have found a [`super::Conflict`].
-    pub conflicts: Appended<u64>,
+    pub conflicts: u64,
     /// The split sets and hashes of which it has a record.
-    pub split_values: Appended<u64>,
+    pub split_values: u64,
     /// The batches from before its epoch that it has accepted, and has not written yet.
-    pub unfinished_batches: Appended<u64>,
+    pub unfinished_batches: u64,
     /// True during [`Trouble::Oversized`].
-    pub has_oversized: Appended<bool>,
-    pub slow_disk: Appended<Option<SlowDisk>>,
+    pub has_oversized: bool,
+    pub slow_disk: Option<SlowDisk>,
     /// How far it is, while it builds its sums and its index anew.
-    pub rebuilt_percent: Appended<Option<u64>>,
+    pub rebuilt_percent: Option<u64>,
 }
 
 /// How long the commits of a slow member take at least, and those of most others at most.

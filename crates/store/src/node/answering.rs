@@ -49,11 +49,11 @@ impl Node {
             Question::Vote { motion, insists } => return self.vote(scope, motion, insists),
             Question::Pieces { names, .. } => return self.pieces(partition, &names),
             Question::Read { key, known, wants_shadow, .. } => {
-                (self.read(partition, &key, known, wants_shadow.0 == Some(true))?, Some(key))
+                (self.read(partition, &key, known, wants_shadow)?, Some(key))
             }
             Question::Write { key, record, is_repair, intent } if key.len() <= NAME_BYTES_MAX => {
                 let (old, _) = self.hold(scope, &key, &record)?;
-                if is_repair.0 != Some(true) {
+                if !is_repair {
                     self.note_fresh(&key, &record)?;
                     let intent = intent.0.unwrap_or_default();
                     self.shadow_write(partition, &key, &record, old.as_ref(), &intent)?;
@@ -61,7 +61,7 @@ impl Node {
                 (self.held(partition, &key, old)?, Some(key))
             }
             Question::Hand { key, record, is_late } if key.len() <= NAME_BYTES_MAX => {
-                (self.take_stray(scope, &key, &record, is_late.0 == Some(true))?, Some(key))
+                (self.take_stray(scope, &key, &record, is_late)?, Some(key))
             }
             Question::Shadow { key, shadow }
                 if key.len() <= NAME_BYTES_MAX && Partition::of(&key) == partition =>
@@ -97,12 +97,11 @@ impl Node {
         known: Option<u128>,
         wants_shadow: bool,
     ) -> Result<Answer, Refusal> {
-        let Shown { content: record, trust, .. } = self.show(partition, |shelf| shelf.get(key))?;
-        let is_known = known.is_some() && known == record.as_ref().map(|it| it.digest(key));
-        let record = record.filter(|_| !is_known);
+        let shown = self.show(partition, |shelf| unless_known(shelf, key, known))?;
+        let Shown { content: (record, is_known), trust, .. } = shown;
         // While commits fail, nobody knows which state of the shadow will last.
         let shadow = || self.admit_commit().and_then(|()| self.shadow(partition, key));
-        let shadow = wants_shadow.then(shadow).transpose()?.flatten().map(Arc::new).into();
+        let shadow = wants_shadow.then(shadow).transpose()?.flatten().map(Arc::new);
         let progress = self.progress(partition);
         Ok(Answer::Record { record, is_known, trust, wall_ms: self.now.wall_ms, shadow, progress })
     }
@@ -116,12 +115,10 @@ impl Node {
         let Shown { content: commit, trust, .. } = self.show(partition, |shelf| {
             let mut commit = shelf.commit_of_note(Note::Standing(partition));
             for (name, known) in names.iter().take(PAGE_RECORDS_MAX) {
-                let record = shelf.get(name)?;
+                let (record, is_known) = unless_known(shelf, name, *known)?;
                 commit = commit.max(shelf.commit_of(name)?);
-                bytes += record.as_ref().map_or(0, |it| it.bytes().len());
-                let is_known =
-                    known.is_some() && *known == record.as_ref().map(|it| it.digest(name));
-                found.push((record.filter(|_| !is_known), is_known));
+                bytes += shelf.size(name)?;
+                found.push((record, is_known));
                 if bytes >= PAGE_BYTES {
                     break;
                 }
@@ -164,7 +161,7 @@ impl Node {
         // The writer also has to go above a batch that may have been acknowledged.
         let pending = self.unwritten(partition, |name| name == key)?;
         let newest = old.iter().chain(&pending).map(|record| record.newest()).max();
-        Ok(Answer::Held { newest: newest.unwrap_or_default(), trust: trust.into() })
+        Ok(Answer::Held { newest: newest.unwrap_or_default(), trust })
     }
 
     /// Reads for another node. While commits fail, it shows what the disk has, so that one write
@@ -214,7 +211,7 @@ impl Node {
                         return self.list_outlines(within(span)?, size, &filter);
                     }
                     Some(Wanted::Records(filter)) => Some(filter),
-                    None => (skips_pieces.0 == Some(true)).then(Filter::default),
+                    None => skips_pieces.then(Filter::default),
                 };
                 self.list_records(within(span)?, size, filter.as_ref(), only.as_deref())
             }
@@ -223,7 +220,6 @@ impl Node {
                 Ok(Answer::Sums {
                     sums: self.shelf.sums.slots(partition).map(|it| it.sum).into(),
                     trust,
-                    reads_digests: true.into(),
                 })
             }
             // Unlike a read, this waits for all commits, and so gets no answer while they fail.
@@ -255,18 +251,16 @@ impl Node {
         }
         let summary = |partition| self.shelf.sums.partition(partition);
         match question {
-            Question::Total { with } => Ok(Answer::Sums {
-                sums: vec![self.total(with)],
-                trust: Trust::Whole,
-                reads_digests: true.into(),
-            }),
+            Question::Total { with } => {
+                Ok(Answer::Sums { sums: vec![self.total(with)], trust: Trust::Whole })
+            }
             Question::Partitions(all) if all.len() <= crate::slot::PARTITIONS => {
                 let sum = |it| PartitionSum {
                     sum: summary(it).sum,
                     fence: self.fence(it),
                     trust: self.trust(it),
-                    vouched: self.standing(it).stored.vouched.into(),
-                    is_damaged: self.standing(it).stored.is_damaged.into(),
+                    vouched: self.standing(it).stored.vouched,
+                    is_damaged: self.standing(it).stored.is_damaged,
                     pledge: Appended(
                         Some(self.pledge(it)).filter(|it| self.is_in_force(it.promised)),
                     ),
@@ -275,7 +269,7 @@ impl Node {
             }
             Question::Count => Ok(Answer::Counts {
                 all: Partition::all().map(|it| summary(it).keys).collect(),
-                others: self.shelf.sums.others().into(),
+                others: self.shelf.sums.others(),
             }),
             _ => Err(Refusal::Invalid),
         }
@@ -345,14 +339,14 @@ impl Node {
                     .flat_map(|it| it.members())
                     .any(|it| it.name == *self.peers.name()),
             lacking,
-            conflicts: self.shadows.conflicts().into(),
-            split_values: (self.shelf.sums.family_count() as u64).into(),
-            unfinished_batches: self.count_earlier_batches().into(),
-            has_oversized: self.oversized_key().is_some().into(),
-            slow_disk: self.speeds.trouble().into(),
-            rebuilt_percent: self.shelf.rebuilt_percent().into(),
+            conflicts: self.shadows.conflicts(),
+            split_values: self.shelf.sums.family_count() as u64,
+            unfinished_batches: self.count_earlier_batches(),
+            has_oversized: self.oversized_key().is_some(),
+            slow_disk: self.speeds.trouble(),
+            rebuilt_percent: self.shelf.rebuilt_percent(),
         };
-        report.condition = condition.into();
+        report.condition = condition;
         for partition in self.shelf.sums.used() {
             let summary = self.shelf.sums.partition(partition);
             report.bytes += summary.bytes;
@@ -368,4 +362,14 @@ impl Node {
         report.strays += foreign.count() as u64;
         report
     }
+}
+
+/// The record of a key unless it has the digest that the reader knows, and whether it has.
+fn unless_known(
+    shelf: &mut Shelf,
+    key: &[u8],
+    known: Option<u128>,
+) -> io::Result<(Option<Encoded>, bool)> {
+    let is_known = known.is_some() && shelf.digest(key)? == known;
+    Ok((if is_known { None } else { shelf.get(key)? }, is_known))
 }

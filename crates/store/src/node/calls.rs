@@ -233,9 +233,7 @@ impl Node {
                     if let Some(sent) = self.sent_at(id, &sender) {
                         self.peers.note_answer_time(&sender, self.now.mono.since(sent));
                         self.speeds.note(&sender, speed.0, self.now.mono);
-                        if let Some(wall_ms) = wall_ms.0 {
-                            self.clocks.note(Arc::clone(&sender), wall_ms, sent, self.now);
-                        }
+                        self.clocks.note(Arc::clone(&sender), wall_ms, sent, self.now);
                     }
                     if !matches!(result, Err(Refusal::Stranger)) {
                         self.inform(&sender, epoch);
@@ -392,7 +390,7 @@ impl Node {
             };
         }
         if let (Question::Settle { pass, time, is_early }, Some(scope)) = (&question, scope) {
-            return self.settle(caller, scope, *pass, *time, is_early.0 == Some(true));
+            return self.settle(caller, scope, *pass, *time, *is_early);
         }
         match scope {
             Some(scope) => self.answer_in_order(caller, scope, question),
@@ -442,7 +440,7 @@ impl Node {
         let (epoch, fence) = (self.epoch(), partition.map(|partition| self.fence(partition)));
         match peer {
             Some(peer) => {
-                let wall_ms = self.now.wall_ms.into();
+                let wall_ms = self.now.wall_ms;
                 let speed = Appended(self.speeds.to_tell(self.now.mono));
                 let reply = |result| Message::Reply { id, epoch, fence, result, wall_ms, speed };
                 if !self.peers.send(&peer, &reply(result)) {

@@ -99,7 +99,7 @@ impl Node {
             Question::Pieces { names, .. } => self
                 .may_miss_write(partition, |name| names.iter().any(|(piece, _)| **piece == *name)),
             // Repair asks for the pieces too. It must not wait, since a quorum may depend on it.
-            Question::Scan { span, skips_pieces, .. } if skips_pieces.0 != Some(false) => {
+            Question::Scan { span, skips_pieces: true, .. } => {
                 self.may_miss_write(partition, |name| span.contains(&Position::of(name)))
             }
             _ => Ok(false),

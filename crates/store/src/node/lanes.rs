@@ -19,7 +19,7 @@ use crate::record::Encoded;
 pub(super) struct Lanes {
     lanes: BTreeMap<LaneId, Lane>,
     /// What turns have left for tasks that have not run since.
-    results: BTreeMap<TaskId, Result<Done, Error>>,
+    results: BTreeMap<TaskId, Result<Served, Error>>,
     /// Lanes that are kept until that time without requests, because their clients will return.
     lingering: VecDeque<(Time, LaneId)>,
 }
@@ -40,7 +40,15 @@ pub(crate) enum Place {
     /// Look again when the task is woken, or at this time.
     Waiting(Time),
     /// Another turn has served the request, or it was refused.
-    Ended(Result<Done, Error>),
+    Ended(Result<Served, Error>),
+}
+
+/// What a turn gives each of its requests.
+#[derive(Clone, Debug)]
+pub(crate) struct Served {
+    pub(crate) done: Done,
+    /// The record and the time of a read. Each reader takes from it only what it has selected.
+    pub(crate) read: Option<(Encoded, u64)>,
 }
 
 /// The right to run the rounds of a request.
@@ -82,6 +90,12 @@ struct Waiter {
     deadline: Time,
     /// It waits for half of its time at most.
     overdue: Time,
+}
+
+impl From<Done> for Served {
+    fn from(done: Done) -> Served {
+        Served { done, read: None }
+    }
 }
 
 impl LaneId {
@@ -162,7 +176,7 @@ impl Node {
         &mut self,
         id: &LaneId,
         turn: Turn,
-        results: Vec<Result<Done, Error>>,
+        results: Vec<Result<Served, Error>>,
         weight: Option<Weight>,
     ) {
         let (now, lane) = (self.now.mono, self.lanes.lane(id));

@@ -32,8 +32,8 @@ impl Node {
             end: page.end,
             trust,
             wall_ms: self.now.wall_ms,
-            vouched: vouched.into(),
-            vouched_ms: self.standing(partition).stored.vouched_ms.into(),
+            vouched,
+            vouched_ms: self.standing(partition).stored.vouched_ms,
             progress: self.progress(partition),
         })
     }

@@ -58,7 +58,7 @@ use self::holding::Holding;
 pub(crate) use self::interruptions::Interruption;
 use self::interruptions::Interruptions;
 use self::lanes::Lanes;
-pub(crate) use self::lanes::{LaneId, Place, REST_MIN, Turn, Weight};
+pub(crate) use self::lanes::{LaneId, Place, REST_MIN, Served, Turn, Weight};
 pub(crate) use self::needs::Needs;
 use self::orders::Orders;
 pub(crate) use self::orders::{Stage, Term, Ticket};

@@ -189,7 +189,7 @@ impl Needs<'_> {
 
     fn question_about(&mut self, partition: Partition, question: &Question) {
         match question {
-            Question::Read { key, wants_shadow, .. } if wants_shadow.0 != Some(true) => {
+            Question::Read { key, wants_shadow: false, .. } => {
                 self.record(key);
             }
             Question::Read { key, .. }

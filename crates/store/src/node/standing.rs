@@ -75,13 +75,14 @@ impl Wire for Stored {
     fn read(from: &mut Reader<'_>) -> Decoded<Stored> {
         let Written { fence, is_lacking, is_outdated, reviewed, vouched, is_damaged, vouched_ms } =
             Written::read(from)?;
-        let trust = if is_lacking { Trust::Lacking } else { Trust::Whole };
+        // Without a mark, it has followed every removal of tombstones, or discarded its records.
+        let unmarked = if is_lacking { Mark::default() } else { fence.settled };
         Ok(Stored {
             fence,
             is_lacking,
             is_outdated,
             reviewed: reviewed.0.unwrap_or_default(),
-            vouched: trust.vouched(vouched, fence.settled),
+            vouched: vouched.0.unwrap_or(unmarked),
             is_damaged: is_damaged.0.unwrap_or_default(),
             vouched_ms: vouched_ms.0.unwrap_or_default(),
         })

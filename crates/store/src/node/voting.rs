@@ -92,7 +92,7 @@ impl Node {
                     self.learn_decision(partition, rank);
                     self.commit_of_batch(partition, rank)
                 });
-                vote.has_written = written.is_some().into();
+                vote.has_written = written.is_some();
 
                 let (answer, commit) = self.show_differences(partition, &keys, vote)?;
                 return Ok((answer, commit.max(written.unwrap_or(0))));
@@ -257,9 +257,8 @@ impl Node {
             vouched: self.standing(partition).stored.vouched.time,
             pending: None,
             differences: Vec::new(),
-            has_written: false.into(),
-            has_shadows: self.shadows.has_any(partition).into(),
-            reads_abridged: true.into(),
+            has_written: false,
+            has_shadows: self.shadows.has_any(partition),
         }
     }
 
@@ -289,9 +288,9 @@ impl Node {
         let mut bytes = 0;
 
         for (place, (key, known)) in keys.iter().enumerate() {
-            let record = self.with_shelf(|shelf| shelf.get(key))?;
             commit = commit.max(self.with_shelf(|shelf| shelf.commit_of(key))?);
-            if record.as_ref().map(|record| record.digest(key)) != *known {
+            if self.with_shelf(|shelf| shelf.digest(key))? != *known {
+                let record = self.with_shelf(|shelf| shelf.get(key))?;
                 bytes += record.as_ref().map_or(0, |record| record.bytes().len());
                 vote.differences.push((place, record));
             }

@@ -124,7 +124,7 @@ fn can_owners_write(batch: &Batch, acceptances: &Votes) -> bool {
     // Shadows have to have every acknowledged write, and no repair brings them one.
     let concerns_shadows = acceptances.is_blind
         || batch.changes.iter().any(Change::is_blind)
-        || acceptances.all.iter().any(|vote| vote.has_shadows.0 != Some(false));
+        || acceptances.all.iter().any(|vote| vote.has_shadows);
 
     // An owner with little room uses its reserve only for a leader that insists.
     !concerns_shadows && !batch.has_moved && acceptances.has_room

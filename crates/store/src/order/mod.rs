@@ -70,7 +70,10 @@ enum Skipped {
     Failed(Error),
 }
 
-/// Runs until no command waits for the partition.
+/// Takes the waiting commands as one batch, reads their keys from a majority, runs them, and has a
+/// majority accept the results. It goes on until no command waits for the partition.
+///
+/// A new leader first finishes the batch of the last one, so no decided batch is lost.
 pub(crate) async fn lead(task: Task, partition: Partition) {
     while task.node().goes_on_leading(partition, task.id()) {
         let ring = task.node().ring.clone().expect("commands are queued only under a ring");

@@ -269,7 +269,7 @@ impl<'a> Poll<'a> {
             |test: fn(&Vote) -> bool| self.are_enough(|voter| voter.vote().is_some_and(test));
         let is_whole = has_quorum(|vote| vote.trust == Trust::Whole);
         let has_room = has_quorum(|vote| !vote.is_full);
-        let has_written = has_quorum(|vote| vote.has_written.0 == Some(true));
+        let has_written = has_quorum(|vote| vote.has_written);
         let owners = self.voters.len();
 
         let mut all = Vec::new();
@@ -298,7 +298,7 @@ impl<'a> Poll<'a> {
 
 impl Votes {
     pub(super) fn has_shadows(&self) -> bool {
-        self.all.iter().any(|vote| vote.has_shadows.0 == Some(true))
+        self.all.iter().any(|vote| vote.has_shadows)
     }
 }
 

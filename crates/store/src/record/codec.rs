@@ -52,7 +52,7 @@ impl Encoded {
 
     /// The hash by which owners compare their copies.
     pub(crate) fn digest(&self, key: &[u8]) -> u128 {
-        let compute = || hash(&[key, self.bytes()]);
+        let compute = || digest_of(key, self.bytes());
         if !self.is_large() {
             return compute();
         }
@@ -77,6 +77,10 @@ impl Encoded {
     fn of(record: Record, bytes: Bytes) -> Encoded {
         Encoded(Arc::new(Forms { record, bytes, digest: OnceLock::new() }))
     }
+}
+
+pub(crate) fn digest_of(key: &[u8], encoded: &[u8]) -> u128 {
+    hash(&[key, encoded])
 }
 
 impl Record {

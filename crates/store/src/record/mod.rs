@@ -17,6 +17,7 @@ mod value;
 use tidings_proto::wire::record::Bytes;
 
 pub use self::codec::Encoded;
+pub(crate) use self::codec::digest_of;
 use self::merging::Merging;
 pub(crate) use self::merging::Writer;
 pub(crate) use self::shadow::{Intent, Shadow};

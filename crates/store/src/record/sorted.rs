@@ -23,14 +23,17 @@ impl SortedSet {
     /// Of two scores for one name, the later counts.
     pub fn of<'a>(members: impl IntoIterator<Item = (Score, &'a [u8])>) -> SortedSet {
         let by_name = BTreeMap::from_iter(members.into_iter().map(|(score, name)| (name, score)));
-        SortedSet::of_distinct(by_name.into_iter().map(|(name, score)| (score, name)).collect())
+        let mut members = Vec::from_iter(by_name.into_iter().map(|(name, score)| (score, name)));
+        members.sort();
+        SortedSet::of_ordered(members, 0)
     }
 
-    pub(crate) fn of_distinct(mut members: Vec<(Score, &[u8])>) -> SortedSet {
-        // The stable sort takes linear time if few members are out of place.
-        members.sort();
-
-        let mut bytes = Vec::new();
+    /// `capacity` is the length of the encoding, if that is known.
+    pub(crate) fn of_ordered<'a>(
+        members: impl IntoIterator<Item = (Score, &'a [u8])>,
+        capacity: usize,
+    ) -> SortedSet {
+        let mut bytes = Vec::with_capacity(capacity);
         for (score, name) in members {
             score.put(&mut bytes);
             put_bytes(&mut bytes, name);

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidings_proto::Time;
+use tidings_proto::base::searched::{ACL_NOT_FOUND, DENIED};
 
 use super::ordered::{partition_of, transact};
 use super::{Request, check, names, scan, silence_of};
@@ -145,7 +146,7 @@ pub(super) fn authorize(
     let grant = grant.ok_or(Ok(Answer::UnknownLogin))?;
     if !allows(&*grant) {
         let name = node.peers.name();
-        let text = format!("Permission denied: on {name:?}, this token or user lacks the right");
+        let text = format!("{DENIED}: on {name:?}, this token or user lacks the right");
         return Err(Box::new(Ok(Answer::Failed(Error::Denied(text)))));
     }
     Ok(Some(grant))
@@ -220,7 +221,7 @@ async fn perform(
 
 pub(super) fn unknown(member: &str) -> Error {
     Error::Denied(format!(
-        "ACL not found: {member:?} does not know this token or user; one from a file must be in \
+        "{ACL_NOT_FOUND}: {member:?} does not know this token or user; one from a file must be in \
          the files of the ring's members too"
     ))
 }

@@ -38,7 +38,7 @@ pub(crate) async fn serve_edit(
     // The other node should get the reason for a failure before it gives up.
     request.deadline = deadline.min(request.deadline - task.node().config.timeout / 4);
     let result = request.in_turn(&key, &operation, false).await;
-    result.map(|done| (done.number, done.copies))
+    result.map(|served| (served.done.number, served.done.copies))
 }
 
 /// Edits that this node's copy includes.
@@ -60,10 +60,10 @@ impl Request<'_> {
                 Err(Error::NoQuorum(silent))
                     if (silent.iter().any(|it| it.why == Refusal::Full) || !self.can_apply())
                         && self.task.now() < self.deadline => {}
-                result => return result,
+                result => return Ok(result?.done),
             }
         }
-        self.in_turn(key, edit, true).await
+        Ok(self.in_turn(key, edit, true).await?.done)
     }
 
     /// Applies edits in their order, with one read and one write. Each has its own result.

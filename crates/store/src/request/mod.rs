@@ -34,7 +34,7 @@ use crate::config::Fault;
 use crate::io::{Done, Error, Level, Lifetime, Operation, Refusal, Silent};
 use crate::key::Key;
 use crate::limits::{KEY_BYTES_MAX, LIFETIME_MS_MAX, STRING_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::node::{Scope, Task};
+use crate::node::{Scope, Served, Task};
 use crate::record::{Selection, Value};
 use crate::ring::{Member, Ring};
 use crate::slot::Partition;
@@ -106,7 +106,7 @@ impl<'a> Request<'a> {
             Operation::Get => self.select(name, &Selection::Kind).await,
             Operation::Select(selection) => self.select(name, selection).await,
             Operation::Edit(_) => self.edit(name, operation).await,
-            _ => self.in_turn(name, operation, false).await,
+            _ => Ok(self.in_turn(name, operation, false).await?.done),
         }
     }
 
@@ -134,16 +134,21 @@ impl<'a> Request<'a> {
     }
 
     /// Any operation but an edit.
-    async fn perform(&mut self, key: &Bytes, operation: &Operation) -> Result<Done, Error> {
+    async fn perform(&mut self, key: &Bytes, operation: &Operation) -> Result<Served, Error> {
         // What the first attempt has found: a later one may read what that has written.
         let mut found = None;
         loop {
             let attempt = match operation {
-                Operation::Set { value, lifetime } => self.set(key, value, *lifetime).await,
-                Operation::Delete => {
-                    self.expire(key, Lifetime::Until { wall_ms: 0 }, &mut found).await
+                Operation::Set { value, lifetime } => {
+                    self.set(key, value, *lifetime).await.map(Served::from)
                 }
-                Operation::Expire(lifetime) => self.expire(key, *lifetime, &mut found).await,
+                Operation::Delete => self
+                    .expire(key, Lifetime::Until { wall_ms: 0 }, &mut found)
+                    .await
+                    .map(Served::from),
+                Operation::Expire(lifetime) => {
+                    self.expire(key, *lifetime, &mut found).await.map(Served::from)
+                }
                 _ => self.get(key).await,
             };
             if let Some(done) = self.conclude(attempt)? {

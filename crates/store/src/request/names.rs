@@ -77,8 +77,8 @@ impl Round for Outlining<'_> {
             span: self.span.clone(),
             limit: self.limit,
             only: None,
-            skips_pieces: true.into(),
-            is_weak: request.reads_weakly().into(),
+            skips_pieces: true,
+            is_weak: request.reads_weakly(),
             wanted: Wanted::Outlines(self.filter.clone()).into(),
         }
     }

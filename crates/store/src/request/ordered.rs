@@ -23,7 +23,9 @@ use crate::transaction::{Action, Transacted, Transaction, Verdict, Yield};
 /// An edit that has begun sends so many parts again, before load leaves it half done.
 const BUSY_PARTS_MAX: usize = 16;
 
-/// It ends by the usual time, or by `deadline` if that is earlier.
+/// Has the leader of its partition run a transaction, in one order with all other writes there.
+///
+/// It runs at most once, however often it is sent. This ends by the usual time, or by `deadline`.
 pub(crate) async fn transact(
     task: &Task,
     transaction: Arc<Transaction>,

@@ -100,7 +100,7 @@ impl Round for Fetching {
     fn question(&self, request: &Request<'_>) -> Question {
         let known = |it: &Sight| it.merged.as_ref().map(|piece| piece.digest(&it.name));
         let names = self.sights.iter().map(|it| (it.name.clone(), known(it))).collect();
-        Question::Pieces { names, is_weak: request.reads_weakly().into() }
+        Question::Pieces { names, is_weak: request.reads_weakly() }
     }
 
     fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {

@@ -1,17 +1,15 @@
 //! Reading a key, replacing its value, deleting it and changing its deadline.
 
-use std::sync::Arc;
-
 use tidings_proto::wire::record::Bytes;
 
 use super::{Request, Stop};
 use crate::config::Fault;
 use crate::io::{Copies, Done, Lifetime};
-use crate::node::Needs;
+use crate::node::{Needs, Served};
 use crate::record::{Encoded, Intent, Record, Stamp, Value};
 
 impl Request<'_> {
-    pub(super) async fn get(&self, key: &Bytes) -> Result<Done, Stop> {
+    pub(super) async fn get(&self, key: &Bytes) -> Result<Served, Stop> {
         let reading = self.read_for_client(key).await?;
         let repairs = !reading.is_unanimous() && self.task.node().config.read_repair;
         if let Some(record) = reading.record.as_ref().filter(|_| repairs) {
@@ -21,13 +19,8 @@ impl Request<'_> {
             let repair = Request { deadline, ..*self };
             let _ = repair.write(key, record, &reading.intent()).await;
         }
-        let mut entry = reading.entry();
-        if let Some((excerpt, head)) =
-            entry.as_mut().and_then(|it| it.excerpt.as_mut()).zip(reading.record)
-        {
-            Arc::make_mut(excerpt).head = head.bytes().clone();
-        }
-        Ok(Done { entry, number: 0, copies: reading.copies })
+        let done = Done { entry: None, number: 0, copies: reading.copies };
+        Ok(Served { done, read: reading.record.map(|record| (record, reading.wall_ms)) })
     }
 
     pub(super) async fn set(

@@ -77,6 +77,10 @@ impl Request<'_> {
         }
     }
 
+    /// Asks the owners of the partition until a quorum has answered. `None` if the ring has changed.
+    ///
+    /// With strict majorities, any two quorums share an owner, so a read meets every acknowledged
+    /// write. An owner that may have lost writes therefore does not count.
     async fn gather_under<R: Round>(
         &self,
         ring: &Ring,

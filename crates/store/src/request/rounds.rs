@@ -96,8 +96,8 @@ impl Round for Reading {
         Question::Read {
             key: self.key.clone(),
             known: self.first.as_ref().map(|it| it.digest(&self.key)),
-            wants_shadow: false.into(),
-            is_weak: request.reads_weakly().into(),
+            wants_shadow: false,
+            is_weak: request.reads_weakly(),
         }
     }
 
@@ -123,7 +123,7 @@ impl Round for Writing<'_> {
         Question::Write {
             key: self.key.clone(),
             record: self.record.clone(),
-            is_repair: self.is_repair.into(),
+            is_repair: self.is_repair,
             intent: self.intent.clone().into(),
         }
     }
@@ -131,6 +131,6 @@ impl Round for Writing<'_> {
     fn take(&mut self, _: &Member, answer: Answer) -> Option<Trust> {
         let Answer::Held { newest, trust } = answer else { return None };
         self.newest = self.newest.max(newest);
-        Some(trust.0.unwrap_or(Trust::Whole))
+        Some(trust)
     }
 }

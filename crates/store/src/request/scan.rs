@@ -78,8 +78,8 @@ impl Round for Listing {
             span: self.span.clone(),
             limit: self.limit,
             only: None,
-            skips_pieces: true.into(),
-            is_weak: request.reads_weakly().into(),
+            skips_pieces: true,
+            is_weak: request.reads_weakly(),
             wanted: Appended(self.filter.clone().map(Wanted::Records)),
         }
     }

@@ -1,20 +1,20 @@
-//! Reads what a client wants of a split value, after its head.
+//! Reads what a client wants of a value: from its record, or from the pieces behind its head.
 
 use std::collections::BTreeSet;
 
-use tidings_proto::wire::record::{Bytes, Wire};
+use tidings_proto::wire::record::Bytes;
 
 use super::Request;
 use crate::io::{Done, Entry, Error, Operation, Overload};
-use crate::node::{LaneId, Weight};
-use crate::record::{Record, Selection};
+use crate::node::{LaneId, Served, Weight};
+use crate::record::{Encoded, Record, Selection};
 use crate::transaction::Action;
 
 struct Wanted<'a> {
     name: &'a Bytes,
-    head: Record,
-    /// What the head alone shows.
-    outline: Entry,
+    head: &'a Record,
+    /// The time of the read of the head.
+    wall_ms: u64,
     selection: &'a Selection,
     pieces: BTreeSet<usize>,
 }
@@ -28,25 +28,28 @@ impl Request<'_> {
         name: &Bytes,
         selection: &Selection,
     ) -> Result<Done, Error> {
-        let mut done = self.in_turn(name, &Operation::Get, false).await?;
-        if let Some(outline) = done.entry.take_if(|it| it.excerpt.is_some()) {
-            done.entry = Box::pin(self.select_split(name, selection, outline)).await?;
-        }
-        Ok(done)
+        let Served { done, read } = self.in_turn(name, &Operation::Get, false).await?;
+        let entry = match read {
+            None => None,
+            Some((head, wall_ms)) if head.shows_split() && !head.has_expired(wall_ms) => {
+                Box::pin(self.select_split(name, selection, &head, wall_ms)).await?
+            }
+            Some((record, wall_ms)) => Entry::selected(&record, selection, &record, wall_ms),
+        };
+        Ok(Done { entry, ..done })
     }
 
     async fn select_split(
         &mut self,
         name: &Bytes,
         mut selection: &Selection,
-        mut outline: Entry,
+        head: &Record,
+        wall_ms: u64,
     ) -> Result<Option<Entry>, Error> {
-        let excerpt = outline.excerpt.take().expect("the value is split");
-        let head = Record::decode(&excerpt.head).map_err(|it| Error::Invalid(it.to_string()))?;
         if *selection == Selection::Whole && !head.is_modest() {
             selection = &Selection::Page { from: 0, count: usize::MAX };
         }
-        let wanted = Wanted { name, pieces: head.pieces_for(selection), head, outline, selection };
+        let wanted = Wanted { name, pieces: head.pieces_for(selection), head, wall_ms, selection };
         if wanted.pieces.len() <= FEW {
             return self.find(&wanted).await;
         }
@@ -62,10 +65,10 @@ impl Request<'_> {
     }
 
     async fn find(&mut self, wanted: &Wanted<'_>) -> Result<Option<Entry>, Error> {
-        let Wanted { name, head, outline, selection, pieces } = wanted;
+        let Wanted { name, head, wall_ms, selection, pieces } = wanted;
         let is_whole = **selection == Selection::Whole;
         if let Some(value) = is_whole.then(|| self.task.node().known_whole(name, head)).flatten() {
-            return Ok(Some(Entry { value, ..outline.clone() }));
+            return Ok(Entry::showing(value, head, *wall_ms));
         }
         let needs_one_moment = match selection {
             Selection::Whole | Selection::Count => !pieces.is_empty(),
@@ -83,8 +86,11 @@ impl Request<'_> {
             }
         };
         if needs_one_moment && self.require_strict().is_ok() {
-            let now = self.perform(name, &Operation::Get).await?.entry.and_then(|it| it.excerpt);
-            if now.is_none_or(|now| now.revision.0 != Some(head.revision())) {
+            let now = self.perform(name, &Operation::Get).await?.read;
+            let is_unchanged = |(now, at_ms): (Encoded, u64)| {
+                now.shows_split() && !now.has_expired(at_ms) && now.revision() == head.revision()
+            };
+            if !now.is_some_and(is_unchanged) {
                 return Err(Error::Busy(Overload::Replacements));
             }
         }
@@ -93,8 +99,7 @@ impl Request<'_> {
             let deadline = self.deadline.min(self.task.now() + self.patience());
             let _ = Request { deadline, ..*self }.repair(&fetched).await;
         }
-        let found = Entry::selected(&head.opened(&fetched.pieces), selection, head, 0);
-        Ok(found.map(|entry| Entry { left_ms: outline.left_ms, ..entry }))
+        Ok(Entry::selected(&head.opened(&fetched.pieces), selection, head, *wall_ms))
     }
 
     async fn find_in_order(

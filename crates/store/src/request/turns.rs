@@ -3,9 +3,9 @@
 use tidings_proto::wire::record::Bytes;
 
 use super::Request;
-use crate::io::{Done, Error, Operation};
+use crate::io::{Error, Operation};
 use crate::message::Question;
-use crate::node::{Ask, LaneId, Place, Turn, Weight};
+use crate::node::{Ask, LaneId, Place, Served, Turn, Weight};
 use crate::record::Edit;
 
 impl Request<'_> {
@@ -15,7 +15,7 @@ impl Request<'_> {
         key: &Bytes,
         operation: &Operation,
         passes: bool,
-    ) -> Result<Done, Error> {
+    ) -> Result<Served, Error> {
         let (task, lane) = (self.task, LaneId::new(key, self.level, passes));
         let turn = match self.turn(&lane, operation).await {
             Ok(turn) => turn,
@@ -26,9 +26,13 @@ impl Request<'_> {
             self.hear_clocks(key).await;
         }
         let (result, others) = match operation {
-            Operation::Edit(edit) if passes => (self.pass_on(key, edit).await, Vec::new()),
+            Operation::Edit(edit) if passes => {
+                (self.pass_on(key, edit).await.map(Served::from), Vec::new())
+            }
             Operation::Edit(_) => {
-                let mut results = self.edit_all(key, &edits_of(operation, &turn)).await;
+                let results = self.edit_all(key, &edits_of(operation, &turn)).await;
+                let mut results =
+                    Vec::from_iter(results.into_iter().map(|it| it.map(Served::from)));
                 (results.remove(0), results)
             }
             _ => {
@@ -52,7 +56,7 @@ impl Request<'_> {
         &mut self,
         lane: &LaneId,
         operation: &Operation,
-    ) -> Result<Turn, Result<Done, Error>> {
+    ) -> Result<Turn, Result<Served, Error>> {
         let task = self.task;
         let mut place = task.node().enter_lane(lane, task.id(), operation, self.deadline);
         let turn = loop {
@@ -95,10 +99,13 @@ impl Request<'_> {
     }
 
     /// The size of the record after an operation.
-    fn weigh(&self, key: &Bytes, operation: &Operation, done: Option<&Done>) -> Weight {
+    fn weigh(&self, key: &Bytes, operation: &Operation, served: Option<&Served>) -> Weight {
+        if let Some((record, _)) = served.and_then(|served| served.read.as_ref()) {
+            return Weight::of(record);
+        }
         let value = match operation {
             Operation::Set { value, .. } => Some(value),
-            _ => done.and_then(|done| done.entry.as_ref()).map(|entry| &entry.value),
+            _ => served.and_then(|served| served.done.entry.as_ref()).map(|entry| &entry.value),
         };
         if let Some(value) = value {
             return Weight { bytes: value.bytes(), parts: value.parts() };

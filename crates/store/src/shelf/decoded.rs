@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use tidings_proto::wire::record::{Bytes, DecodeError};
+use tidings_proto::wire::record::Bytes;
 
 use crate::record::Encoded;
 
@@ -12,11 +12,9 @@ use crate::record::Encoded;
 pub(super) struct Decoded(VecDeque<(Bytes, Encoded)>);
 
 impl Decoded {
-    /// Decodes the bytes under a name, unless it has done so before.
-    pub(super) fn read(&self, name: &[u8], bytes: Bytes) -> Result<Encoded, DecodeError> {
-        let is_it = |(known, it): &&(Bytes, Encoded)| **known == *name && *it.bytes() == bytes;
-        let known = self.0.iter().find(is_it).map(|(_, record)| record.clone());
-        known.map_or_else(|| Encoded::stored(bytes), Ok)
+    pub(super) fn get(&self, name: &[u8], bytes: &Bytes) -> Option<Encoded> {
+        let is_it = |(known, it): &&(Bytes, Encoded)| **known == *name && it.bytes() == bytes;
+        self.0.iter().find(is_it).map(|(_, record)| record.clone())
     }
 
     /// Notes what is under a name now.

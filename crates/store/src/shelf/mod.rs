@@ -34,7 +34,7 @@ pub(crate) use self::sums::{Summary, Sums};
 pub(crate) use self::sweeping::Stage;
 use self::watches::Watches;
 use crate::io::{Disk, notes};
-use crate::record::Encoded;
+use crate::record::{Encoded, digest_of};
 use crate::slot::{Partition, Position};
 
 pub(crate) struct Shelf {
@@ -54,6 +54,8 @@ pub(crate) struct Shelf {
 struct Recent {
     position: Position,
     name: Bytes,
+    /// It becomes `record` when that is first needed.
+    undecoded: Option<Bytes>,
     record: Option<Encoded>,
 }
 
@@ -110,13 +112,21 @@ impl Shelf {
         Ok(self.find(key)?.record.clone())
     }
 
+    /// As `Encoded::digest`. An owner that only confirms the copy of another need not decode its own.
+    pub(crate) fn digest(&mut self, key: &[u8]) -> io::Result<Option<u128>> {
+        match &self.locate(key)?.undecoded {
+            Some(bytes) if bytes.len() <= REHASHED_BYTES_MAX => Ok(Some(digest_of(key, bytes))),
+            _ => Ok(self.find(key)?.record.as_ref().map(|record| record.digest(key))),
+        }
+    }
+
     /// Whether merging this record would change nothing.
     pub(crate) fn includes(&mut self, key: &[u8], record: &Encoded) -> io::Result<bool> {
         Ok(self.get(key)?.is_some_and(|own| own.joined(record) == own))
     }
 
     pub(crate) fn set(&mut self, key: &[u8], record: Option<Encoded>) -> io::Result<()> {
-        let Recent { position, name, record: stored } = self.find(key)?;
+        let Recent { position, name, record: stored, .. } = self.find(key)?;
         let (position, name) = (*position, name.clone());
         let old = std::mem::replace(stored, record.clone());
 
@@ -147,13 +157,13 @@ impl Shelf {
 
     /// The length of a record, which is not decoded for that.
     pub(crate) fn size(&mut self, key: &[u8]) -> io::Result<usize> {
-        let name = [&prefix(Position::of(key)), key].concat();
-        Ok(self.journal.get(&name)?.map_or(0, |bytes| bytes.len()))
+        let Recent { undecoded, record, .. } = self.locate(key)?;
+        Ok(undecoded.as_ref().or(record.as_ref().map(Encoded::bytes)).map_or(0, |it| it.len()))
     }
 
     /// As `Journal::commit_of`.
     pub(crate) fn commit_of(&mut self, key: &[u8]) -> io::Result<u64> {
-        let name = self.find(key)?.name.clone();
+        let name = self.locate(key)?.name.clone();
         Ok(self.journal.commit_of(&name))
     }
 
@@ -270,6 +280,19 @@ impl Shelf {
     }
 
     fn find(&mut self, key: &[u8]) -> io::Result<&mut Recent> {
+        let recent = self.locate(key)?;
+        match recent.undecoded.take().map(Encoded::stored) {
+            None => {}
+            Some(Ok(record)) => recent.record = Some(record),
+            Some(Err(_)) => {
+                let unreadable = vec![(recent.position, recent.name.clone())];
+                return Err(self.drop_unreadable(unreadable));
+            }
+        }
+        self.locate(key)
+    }
+
+    fn locate(&mut self, key: &[u8]) -> io::Result<&mut Recent> {
         if let Some(last) = self.recent.take_if(|it| it.name[POSITION_BYTES..] != *key) {
             self.decoded.note(&last.name, last.record.as_ref());
         }
@@ -278,10 +301,9 @@ impl Shelf {
             None => {
                 let position = Position::of(key);
                 let name: Bytes = prefix(position).into_iter().chain(key.iter().copied()).collect();
-                match self.journal.get(&name)?.map(|it| self.decoded.read(&name, it)).transpose() {
-                    Ok(record) => Recent { position, name, record },
-                    Err(_) => return Err(self.drop_unreadable(vec![(position, name)])),
-                }
+                let bytes = self.journal.get(&name)?;
+                let record = bytes.as_ref().and_then(|bytes| self.decoded.get(&name, bytes));
+                Recent { position, name, undecoded: bytes.filter(|_| record.is_none()), record }
             }
         };
         Ok(self.recent.insert(recent))
@@ -348,6 +370,8 @@ fn split(name: &[u8]) -> Option<(Position, &[u8])> {
 
 const POSITION_BYTES: usize = 6;
 const BLOCK_BYTES: usize = 4 << 10;
+/// A longer record is decoded, because only then is its digest remembered.
+const REHASHED_BYTES_MAX: usize = 32 << 10;
 const NOTES: u8 = 0xFF;
 const FRESH: [u8; 2] = [NOTES, b'n'];
 /// A page ends after looking at this many records, so that no turn takes long.

@@ -43,19 +43,25 @@ const SEARCHES_MAX: usize = 64;
 impl Members {
     pub(super) fn of(set: SortedSet) -> Members {
         let mut names = Vec::with_capacity(set.bytes());
-        let all = Vec::from_iter(set.members().map(|member| Member::new(member, &mut names)));
+        let mut chunks = Vec::<Vec<Member>>::new();
+        for member in set.members().map(|member| Member::new(member, &mut names)) {
+            match chunks.last_mut().filter(|last| last.len() < CHUNK) {
+                Some(last) => last.push(member),
+                None => chunks.push(vec![member]),
+            }
+        }
         Members {
             names,
-            chunks: all.chunks(CHUNK).map(<[Member]>::to_vec).collect(),
+            count: chunks.iter().map(Vec::len).sum(),
+            chunks,
             lookup: Lookup::Search { times: 0 },
-            count: all.len(),
             bytes: set.bytes(),
             encoded: set.into(),
         }
     }
 
     pub(super) fn encoded(&self) -> SortedSet {
-        self.encoded.get_or_init(|| SortedSet::of_distinct(self.all().collect())).clone()
+        self.encoded.get_or_init(|| SortedSet::of_ordered(self.all(), self.bytes)).clone()
     }
 
     pub(super) fn count(&self) -> usize {

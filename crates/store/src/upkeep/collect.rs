@@ -98,7 +98,7 @@ fn can_collect(node: &Node, ring: &Ring) -> bool {
 async fn any_member_lacks_room(task: &Task) -> bool {
     survey(task, Time::NEVER).await.is_ok_and(|survey| {
         let mut reports = survey.members.into_iter().filter_map(|(_, report)| report.ok());
-        reports.any(|report| report.condition.0.is_some_and(|it| it.room.is_low))
+        reports.any(|report| report.condition.room.is_low)
     })
 }
 
@@ -150,8 +150,7 @@ impl<'a> Rounds<'a> {
         self.barriers().await;
 
         // Ordered results go above what is vouched for, so no earlier write may arrive after that.
-        let settle =
-            |time, is_early: bool| Question::Settle { pass, time, is_early: is_early.into() };
+        let settle = |time, is_early: bool| Question::Settle { pass, time, is_early };
         self.round(|removal, _| settle(removal.time, true)).await?;
         self.round(|removal, _| settle(removal.time, false)).await?;
 

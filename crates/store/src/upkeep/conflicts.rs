@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidings_proto::Time;
-use tidings_proto::wire::record::{Appended, Bytes};
+use tidings_proto::wire::record::Bytes;
 
 use super::{BREATH, INTERVAL, is_down, ready, upkeep_pause};
 use crate::io::{Conflict, Entry, Error, Refusal, Reply, Silent, Version};
@@ -42,7 +42,7 @@ struct Sight {
     open: Option<Record>,
     shadow: Option<Arc<Shadow>>,
     /// The shadow of each holder.
-    shadows: Vec<Appended<Option<Arc<Shadow>>>>,
+    shadows: Vec<Option<Arc<Shadow>>>,
 }
 
 pub(crate) async fn run(task: Task) {
@@ -129,7 +129,7 @@ async fn confirm(holders: &Holders<'_>, doubtful: Vec<Sight>) -> Result<u64, Sil
         return Ok(0);
     }
     let task = holders.task;
-    let is_known = |it: &Sight| it.shadows.iter().all(|own| own.0 == Some(it.shadow.clone()));
+    let is_known = |it: &Sight| it.shadows.iter().all(|own| *own == it.shadow);
     let patience = task.node().config.patience;
     task.pause(if doubtful.iter().all(is_known) { Duration::ZERO } else { patience }).await;
     let again = holders.look(doubtful.iter().map(|it| it.key.clone()).collect()).await?;
@@ -174,8 +174,8 @@ impl<'a> Holders<'a> {
         let read = |key: &Bytes| Question::Read {
             key: key.clone(),
             known: None,
-            wants_shadow: true.into(),
-            is_weak: true.into(),
+            wants_shadow: true,
+            is_weak: true,
         };
         let calls = keys.iter().flat_map(|key| self.members.iter().map(move |to| (to, read(key))));
         let mut answers = self.ask_all(calls.collect()).await?.into_iter();
@@ -188,7 +188,7 @@ impl<'a> Holders<'a> {
                     return Err(Silent { name: from.name.clone(), why: Refusal::Invalid });
                 };
                 sight.record = record.iter().fold(sight.record, |a, b| a.joined(b));
-                let both = sight.shadow.into_iter().chain(shadow.0.clone().flatten());
+                let both = sight.shadow.into_iter().chain(shadow.clone());
                 sight.shadow = both.reduce(|a, b| Arc::new(Arc::unwrap_or_clone(a).joined(&b)));
                 sight.shadows.push(shadow);
             }
@@ -226,7 +226,6 @@ impl<'a> Holders<'a> {
         let mut calls = Vec::new();
         for sight in sights {
             for (to, own) in self.members.iter().zip(&sight.shadows) {
-                let Some(own) = &own.0 else { continue };
                 let shadow = wanted(sight, to, own.as_ref());
                 if *own != shadow {
                     calls.push((to, Question::Shadow { key: sight.key.clone(), shadow }));

@@ -155,8 +155,7 @@ impl Difference {
         // Outdated records must not spread before their review.
         task.node().admit(self.scope)?;
         let asks = Vec::from_iter(group.into_iter().map(|found| {
-            let question =
-                Question::Hand { key: found.key, record: found.record, is_late: false.into() };
+            let question = Question::Hand { key: found.key, record: found.record, is_late: false };
             Ask { to, epoch, scope: Some(self.scope), question }
         }));
 

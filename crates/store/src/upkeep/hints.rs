@@ -53,7 +53,7 @@ async fn send_batch(task: &Task, ring: &Ring, to: &Member) -> bool {
     for ((key, scope), outcome) in keys.into_iter().zip(task.transfer_all(reads).await) {
         match outcome {
             Ok(Answer::Record { record: Some(record), .. }) => {
-                let (is_repair, intent) = (true.into(), Default::default());
+                let (is_repair, intent) = (true, Default::default());
                 let question = Question::Write { key, record, is_repair, intent };
                 writes.push(Ask { to, epoch: ring.epoch, scope: Some(scope), question });
             }

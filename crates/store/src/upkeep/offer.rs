@@ -76,7 +76,7 @@ impl Offer {
 
         let hand = |&place: &usize| {
             let Found { key, record, .. } = &self.records[place];
-            let is_late = self.is_late.into();
+            let is_late = self.is_late;
             let question = Question::Hand { key: key.clone(), record: record.clone(), is_late };
             Ask { to: &owner, epoch: self.epoch, scope: Some(self.scope), question }
         };

@@ -193,8 +193,8 @@ impl Source<'_> {
                 span: span.clone(),
                 limit: SPAN.records,
                 only: only.clone(),
-                skips_pieces: false.into(),
-                is_weak: true.into(),
+                skips_pieces: false,
+                is_weak: true,
             };
             let records = match self.ask(Some(scope), question).await? {
                 Answer::Page { records, end, .. } if end > span.start => {

@@ -189,22 +189,21 @@ async fn gather(
         span: span.clone(),
         limit: PAGE.records,
         only: Some(only),
-        skips_pieces: false.into(),
-        is_weak: true.into(),
+        skips_pieces: false,
+        is_weak: true,
     };
     let ask = |&to| Ask { to, epoch: ring.epoch, scope: Some(scope), question: question.clone() };
     let (records, vouched, vouched_ms) = Default::default();
     let mut evidence = Evidence { records, end: span.end, vouched, vouched_ms };
     for outcome in task.ask_all(witnesses.iter().map(ask).collect(), Time::NEVER).await {
-        let Answer::Page { records, end, trust, vouched, vouched_ms, .. } = outcome? else {
+        let Answer::Page { records, end, vouched, vouched_ms, .. } = outcome? else {
             return Err(Refusal::Invalid);
         };
         if end <= span.start {
             return Err(Refusal::Invalid);
         }
-        let settled = task.node().fence(scope.partition).settled;
-        evidence.vouched = evidence.vouched.max(trust.vouched(vouched, settled));
-        evidence.vouched_ms.extend(vouched_ms.0);
+        evidence.vouched = evidence.vouched.max(vouched);
+        evidence.vouched_ms.push(vouched_ms);
         evidence.end = evidence.end.min(end);
         for (key, record) in records {
             let known = evidence.records.entry(key);

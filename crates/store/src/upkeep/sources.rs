@@ -52,8 +52,8 @@ impl Heard {
             id,
             trust: sum.trust,
             promised: sum.fence.promised,
-            vouched: sum.trust.vouched(sum.vouched, sum.fence.settled),
-            is_damaged: sum.is_damaged.0.unwrap_or_default(),
+            vouched: sum.vouched,
+            is_damaged: sum.is_damaged,
         }
     }
 

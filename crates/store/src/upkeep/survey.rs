@@ -29,7 +29,7 @@ pub(crate) async fn count(task: &Task, until: Time) -> Result<KeyCounts, Error> 
         let owners = || answers.iter().filter(|(it, _)| ring.read_layout().owns(it.id, partition));
         let counts = owners().filter_map(|(member, outcome)| match outcome {
             Ok(Answer::Counts { all, others }) => {
-                Some((member.id != own, (*all.get(partition.index())?, others.0.as_ref())))
+                Some((member.id != own, (*all.get(partition.index())?, others)))
             }
             _ => None,
         });
@@ -46,7 +46,7 @@ pub(crate) async fn count(task: &Task, until: Time) -> Result<KeyCounts, Error> 
     let mut sums = KeyCounts::default();
     for partition in Partition::all() {
         let (mut rest, others) = count(partition)?;
-        let others = others.into_iter().flat_map(|it| it.range((partition, Database::ZERO)..));
+        let others = others.range((partition, Database::ZERO)..);
         for ((_, database), &keys) in others.take_while(|((of, _), _)| *of == partition) {
             sums[database.index()] = sums[database.index()].saturating_add(keys);
             rest = rest.saturating_sub(keys);

@@ -131,8 +131,8 @@ async fn require_gone(
         span: family.span(),
         limit: 1,
         only: None,
-        skips_pieces: true.into(),
-        is_weak: false.into(),
+        skips_pieces: true,
+        is_weak: false,
     };
     let lacks_it = |answer: &Answer| {
         let Answer::Page { records, trust: Trust::Whole, .. } = answer else { return false };
@@ -158,7 +158,7 @@ async fn delete_pieces(
             writes.extend(piece.filter(|it| it.has_value()).map(|piece| Question::Write {
                 key: name.clone(),
                 record: Encoded::new(piece.buried()),
-                is_repair: true.into(),
+                is_repair: true,
                 intent: Appended(None),
             }));
         }

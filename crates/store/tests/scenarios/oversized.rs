@@ -90,6 +90,6 @@ fn elements_on_disks(world: &World) -> BTreeSet<u8> {
 }
 
 fn is_reported(world: &World) -> bool {
-    let mut conditions = (0..MEMBERS).filter_map(|member| world.store(member).report().condition.0);
-    conditions.any(|condition| condition.has_oversized.0 == Some(true))
+    let mut conditions = (0..MEMBERS).map(|member| world.store(member).report().condition);
+    conditions.any(|condition| condition.has_oversized)
 }

@@ -163,7 +163,7 @@ fn ballots(world: &World) -> u64 {
 
 /// The members that report a slow disk.
 fn named(world: &World) -> Vec<usize> {
-    let slow_disk = |node| world.store(node).report().condition.0?.slow_disk.0?;
+    let slow_disk = |node| world.store(node).report().condition.slow_disk;
     (0..GUEST).filter(|&node| slow_disk(node).is_some()).collect()
 }
 

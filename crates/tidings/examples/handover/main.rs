@@ -2,6 +2,7 @@
 //! `handover 2` and `handover 3`, and then stop and start any of them. Shards are served once two run.
 //!
 //! The workers keep their data directories in `tidings-handover`, in the folder for temporary files.
+//! `README.md` says how to use this example in your program, and what it guarantees.
 
 mod rules;
 mod watchdog;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use tidings_proto::base::policy::{ACL, RELEASE_TAG};
+use tidings_proto::base::policy::ACL;
 use tidings_proto::io::{Member, Status};
 use tidings_proto::trust::certificate::Role;
 use tidings_proto::{NodeId, View};
@@ -115,10 +115,7 @@ impl Listening {
 }
 
 fn administrator(view: &View<'_>, member: &Member) -> Option<Administrator> {
-    // Release 0.8 has no word for `off`.
-    let is_silent = member.tag(RELEASE_TAG).is_some_and(|release| release.starts_with("0.8."));
-    let tag = member.tag(TAG).or(is_silent.then_some("off"))?;
-
+    let tag = member.tag(TAG)?;
     let has_role =
         || Some(view.facts(member.id)?.proof.as_ref()?.certificate.has(Role::Administrator));
     (!view.is_signed(ACL) || has_role() == Some(true)).then(|| Administrator {

@@ -22,6 +22,13 @@ impl Builder {
     /// Your [transport](Builder::transport) runs on the node's runtime, and your
     /// [merge function](Builder::merge) in the task that reads or writes the key.
     ///
+    /// The thread is named `tidings-node`. The filter of a query, and whatever reads a watch or
+    /// questions, runs in your own task. You can drop any value of the node on any thread.
+    ///
+    /// A node on its own thread stays healthy while the program hangs, and goes on renewing its
+    /// leases. If peers must notice a hang, let the program itself keep rewriting a key that has a
+    /// TTL.
+    ///
     /// On a `testing::Network` this has no effect, so tests keep their virtual time.
     pub fn own_thread(mut self) -> Builder {
         self.wants_thread = true;

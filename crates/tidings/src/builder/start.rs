@@ -34,6 +34,10 @@ impl Builder {
     /// Outside tokio, and with [`Builder::own_thread`], the node gets a thread of its own. Otherwise
     /// it runs on the current runtime, which needs time and I/O enabled.
     ///
+    /// Plain threads can call a node on the program's runtime too, but that runtime must keep
+    /// running until their calls have returned. A node on a `testing::Network` always runs on the
+    /// test's runtime, so its start fails outside tokio.
+    ///
     /// # Errors
     ///
     /// The usual causes are an address that is in use ([`StartError::Bind`]), one that other hosts can

@@ -42,6 +42,10 @@ pub struct Stage {
     pub here: bool,
     /// Why the stage was stopped. Empty while it runs.
     pub stops: Vec<Arc<str>>,
+    /// It stays the same while the share changes. This exists for the agent, so any release may
+    /// change it.
+    #[doc(hidden)]
+    pub id: (u64, u64),
 }
 
 impl Flag {
@@ -53,7 +57,10 @@ impl Flag {
             kind: document.kind,
             value,
             base: document.value,
-            stage: document.stage.map(|it| Stage { value: it.value, share: it.share, here, stops }),
+            stage: document.stage.map(|it| {
+                let id = (it.id.writer, it.id.seq);
+                Stage { value: it.value, share: it.share, here, stops, id }
+            }),
             revision: document.revision,
             concurrent: view.flag.rivals,
             dot: view.dot,

@@ -124,5 +124,5 @@ fn held_run(view: &View<'_>, members: &Members, name: &str) -> Option<KeysOfRun>
 }
 
 fn is_present(member: &Member) -> bool {
-    matches!(member.status, Status::Alive | Status::Suspect)
+    member.status.is_live()
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tidings_proto::io::{Alarm, Command, CommandError, CommandId, Event, Input, Reply, Stats};
+use tidings_proto::io::{
+    Alarm, Command, CommandError, CommandId, Contribution, Event, Input, Reply, Stats,
+};
 use tidings_proto::limits::SEEDS_MAX;
 use tidings_proto::state::memory::ProcessMemory;
 use tidings_proto::{NodeId, Time, View};
@@ -37,6 +39,8 @@ pub(crate) enum DriverRequest {
         command: Command,
         reply: oneshot::Sender<Result<Reply, CommandError>>,
     },
+    /// A contribution and its lifetime in one request, so that no caller can give up in between.
+    ContributeFor(String, Contribution, Duration, oneshot::Sender<Result<Reply, CommandError>>),
     Query(Box<dyn for<'a> FnOnce(&View<'a>, &Stats) + Send>),
     /// Writes keys of this node's run.
     OwnKeys(Vec<(Vec<u8>, Option<Vec<u8>>)>, oneshot::Sender<Result<(), CommandError>>),
@@ -113,65 +117,80 @@ impl Driver {
             let Poll::Ready(request) = self.callers.requests.poll_recv(cx) else { break };
             began.get_or_insert_with(Instant::now);
             busy = true;
-            match request {
-                Some(
-                    DriverRequest::Command { reply, .. }
-                    | DriverRequest::CommandIf { reply, .. }
-                    | DriverRequest::CommandHolding { reply, .. },
-                ) if self.renewal.is_storing() => {
-                    let _ = reply.send(Err(CommandError::NotSynced));
-                }
-                Some(DriverRequest::Command { command, reply }) => {
-                    self.submit(command, Some(reply));
-                }
-                Some(DriverRequest::CommandHolding { place, command, reply }) => {
-                    self.submit_holding(Some(place), command, Some(reply));
-                }
-                Some(DriverRequest::CommandIf { condition, command, reply }) => {
-                    match condition(&self.core.view()) {
-                        true => self.submit(command, Some(reply)),
-                        false => drop(reply.send(Ok(Reply::Done))),
-                    }
-                }
-                Some(DriverRequest::Query(question)) => self.answer(question),
-                Some(DriverRequest::OwnKeys(writes, reply)) => self.write_own_keys(writes, reply),
-                Some(DriverRequest::DeliverOwnKeys) => self.deliver_own_keys(),
-                Some(DriverRequest::ReportEnd(alarm)) => self.readers.alarms.end(&alarm),
-                Some(DriverRequest::Report(alarm)) => {
-                    let now = self.clock.now();
-                    self.publish(Event::Alarm(alarm), now);
-                }
-                Some(DriverRequest::Keys(request)) => self.answer_keys(request),
-                Some(DriverRequest::Signing(request)) => self.answer_signing(request),
-                Some(DriverRequest::Allow { list, reply }) => {
-                    self.allow(list);
-                    let _ = reply.send(()); // nobody waits
-                }
-                Some(DriverRequest::Remember(remember)) => match &mut self.storage.disk {
-                    Some(disk) => disk.remember(remember),
-                    None => remember.store(|_| Ok(())),
-                },
-                Some(DriverRequest::Seeds(seeds)) => self.switch_seeds(*seeds),
-                Some(DriverRequest::LeaderAnswered(asked_at)) => self.on_leader_answer(asked_at),
-                Some(DriverRequest::SyncAcl(_) | DriverRequest::Commit)
-                    if self.renewal.is_storing() => {}
-                Some(DriverRequest::SyncAcl(peer)) => self.sync_acl(peer),
-                Some(DriverRequest::StopCountingAbsent(reply)) => {
-                    let _ = reply.send(self.stop_counting_absent()); // nobody waits
-                }
-                Some(DriverRequest::Memory(process)) => self.core.set_memory(process),
-                Some(DriverRequest::RegisteredMemory(bytes)) => {
-                    self.core.set_registered_memory(bytes);
-                }
-                Some(DriverRequest::Commit) => self.commit(),
-                Some(DriverRequest::Stop) | None => {
-                    self.commit();
-                    self.end(None);
-                    break;
-                }
+            let request = request.unwrap_or(DriverRequest::Stop);
+            let stops = matches!(request, DriverRequest::Stop);
+            self.serve_request(request);
+            if stops {
+                break;
             }
         }
         busy
+    }
+
+    fn serve_request(&mut self, request: DriverRequest) {
+        match request {
+            DriverRequest::Command { reply, .. }
+            | DriverRequest::CommandIf { reply, .. }
+            | DriverRequest::CommandHolding { reply, .. }
+            | DriverRequest::ContributeFor(.., reply)
+                if self.renewal.is_storing() =>
+            {
+                let _ = reply.send(Err(CommandError::NotSynced));
+            }
+            DriverRequest::Command { command, reply } => {
+                self.submit(command, Some(reply));
+            }
+            DriverRequest::CommandHolding { place, command, reply } => {
+                self.submit_holding(Some(place), command, Some(reply));
+            }
+            DriverRequest::CommandIf { condition, command, reply } => {
+                match condition(&self.core.view()) {
+                    true => self.submit(command, Some(reply)),
+                    false => drop(reply.send(Ok(Reply::Done))),
+                }
+            }
+            DriverRequest::ContributeFor(name, own, lifetime, reply) => {
+                self.submit(
+                    Command::Contribute { name: name.clone(), own: Some(own) },
+                    Some(reply),
+                );
+                self.core.limit_contribution(&name, own, lifetime);
+            }
+            DriverRequest::Query(question) => self.answer(question),
+            DriverRequest::OwnKeys(writes, reply) => self.write_own_keys(writes, reply),
+            DriverRequest::DeliverOwnKeys => self.deliver_own_keys(),
+            DriverRequest::ReportEnd(alarm) => self.readers.alarms.end(&alarm),
+            DriverRequest::Report(alarm) => {
+                let now = self.clock.now();
+                self.publish(Event::Alarm(alarm), now);
+            }
+            DriverRequest::Keys(request) => self.answer_keys(request),
+            DriverRequest::Signing(request) => self.answer_signing(request),
+            DriverRequest::Allow { list, reply } => {
+                self.allow(list);
+                let _ = reply.send(()); // nobody waits
+            }
+            DriverRequest::Remember(remember) => match &mut self.storage.disk {
+                Some(disk) => disk.remember(remember),
+                None => remember.store(|_| Ok(())),
+            },
+            DriverRequest::Seeds(seeds) => self.switch_seeds(*seeds),
+            DriverRequest::LeaderAnswered(asked_at) => self.on_leader_answer(asked_at),
+            DriverRequest::SyncAcl(_) | DriverRequest::Commit if self.renewal.is_storing() => {}
+            DriverRequest::SyncAcl(peer) => self.sync_acl(peer),
+            DriverRequest::StopCountingAbsent(reply) => {
+                let _ = reply.send(self.stop_counting_absent()); // nobody waits
+            }
+            DriverRequest::Memory(process) => self.core.set_memory(process),
+            DriverRequest::RegisteredMemory(bytes) => {
+                self.core.set_registered_memory(bytes);
+            }
+            DriverRequest::Commit => self.commit(),
+            DriverRequest::Stop => {
+                self.commit();
+                self.end(None);
+            }
+        }
     }
 
     fn deliver_own_keys(&mut self) {

@@ -7,6 +7,7 @@ use tidings_proto::base::policy::{ACL, EXTERNALS, LOGS, REMOVALS, RINGS, SERVICE
 use tidings_proto::trust::Flaw;
 use tidings_proto::trust::certificate::Role;
 
+use super::OR_FORCE;
 use super::{CommandError, Stopped};
 
 /// Why a node does not take its certificate or its authorities.
@@ -42,7 +43,7 @@ pub enum SigningError {
     NeedsRestart,
     /// With these files and this mode, the node would refuse live members that it accepts now.
     #[error(
-        "this would refuse {}: give them valid certificates first, or force the reload",
+        "this would refuse {}: give them valid certificates first{OR_FORCE}",
         listed_members(members)
     )]
     CutsOff {
@@ -62,8 +63,7 @@ pub enum SigningError {
     },
     /// With `Require`, the node would cease to take live members as voters or as stores.
     #[error(
-        "this would refuse the offers of {}: give them certificates with these roles first, or \
-         force the reload",
+        "this would refuse the offers of {}: give them certificates with these roles first{OR_FORCE}",
         listed_offers(members)
     )]
     MembersLackRoles {
@@ -73,13 +73,13 @@ pub enum SigningError {
     /// With `Require`, the node would hide external services.
     #[error(
         "this would hide external services that no administrator has signed: run a node with that \
-         role in warn first, or force the reload"
+         role in warn first{OR_FORCE}"
     )]
     HidesExternals,
     /// Readers would lose changes of the agents' policies and tokens, or a delete of one.
     #[error(
         "this would hide changes of policies and tokens that no administrator has signed: upgrade \
-         all members and run a node with that role in warn first, or force the reload"
+         all members and run a node with that role in warn first{OR_FORCE}"
     )]
     HidesPolicies,
     /// The node has stopped.
@@ -88,7 +88,7 @@ pub enum SigningError {
     /// Without an authority that it trusts now, the node would drop what members have signed.
     #[error(
         "this would drop {}: keep the old authority until each author has run with a new certificate \
-         or another member has written the same again, or force the reload",
+         or another member has written the same again{OR_FORCE}",
         listed_documents(documents)
     )]
     DropsDocuments {
@@ -98,7 +98,7 @@ pub enum SigningError {
     /// The new certificate lacks a role that the present one has.
     #[error(
         "certificate {}: it lacks the role {role}, which this node has now: issue one with --role \
-         {role}, or force the reload", path.display()
+         {role}{OR_FORCE}", path.display()
     )]
     DropsRole {
         /// The file of the certificate.

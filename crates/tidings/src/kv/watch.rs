@@ -26,6 +26,9 @@ pub struct KeyspaceWatch {
 ///
 /// It is always up to date, even if nobody reads its [`KeyspaceWatch`], or that was dropped. Like
 /// [`Keyspace::get`], its reads fail if the node has stopped, or if a merge function fails.
+///
+/// Its reads are not counted in a keyspace with `hot`, where the members that read a key often get
+/// its updates first. Call [`Keyspace::count_read`] to count them.
 #[derive(Clone)]
 pub struct KeyspaceView {
     space: Keyspace,
@@ -136,6 +139,9 @@ impl KeyspaceView {
     }
 
     /// All keys at one moment, sorted, with their values.
+    ///
+    /// This copies all keys of the prefix while it holds a lock that the node needs too. So use
+    /// [`KeyspaceView::get`] for each request.
     pub fn list(&self) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Error> {
         let mut pairs = Vec::new();
         for (key, copied) in self.copy.list()? {

@@ -1,6 +1,6 @@
 //! Keys that belong to one member, such as its shards and whether it is ready.
 //!
-//! Only the member writes them, and all members read them. They cost nothing while they are unchanged.
+//! Only the member writes them, and all members read them. They cost little while they are unchanged.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -31,6 +31,7 @@
 //! | has failed, for example because it is cut off | are hidden, and return with it |
 //! | leaves or is forgotten | go |
 //! | restarts, even with a data directory | go, and the new run begins without keys |
+//! | has to take a new identity while it runs | go, and reappear under the new identity |
 //!
 //! [`MemberKeys::departed`] still has the keys that have gone or are hidden.
 //!
@@ -42,6 +43,28 @@
 //! deployment. If that would do harm, [hand it over](crate::owners#one-owner-for-each-shard).
 //!
 //! Once [`Node::joined`](crate::Node::joined) returns, a node has the keys that one of its peers had.
+//!
+//! A joining node fetches the keys of each member that has more than 8 KiB separately, one member
+//! after the other, and needs a few round trips for each. A node that takes a new identity sees no
+//! keys of others until it has joined again.
+//!
+//! There is no order between the writes of two members. With [signatures](crate::signatures), a
+//! member signs its keys, so no other member can change them.
+//!
+//! # Cost
+//!
+//! While member keys do not change, they add 12 bytes to each ping, however many there are. The
+//! writes of 10 ms are sent together, and only the changed keys are sent. If those exceed about
+//! 16 kB, readers fetch them instead, together with the keys next to them.
+//!
+//! Every member holds the keys of all others in memory, and never on disk. That takes about twice
+//! their size, plus 100 bytes for each key. For example, 100 members with 1,000 keys of 75 bytes
+//! each need 25 MB on every member. A node keeps at most 32 MiB for all failed members together. It
+//! drops the rest, and fetches those keys again if their member returns.
+//!
+//! Member keys count neither towards the limit of a member's services nor towards
+//! `state_bytes_max`. An agent in the same cluster holds them too, even when its memory runs low,
+//! and reports their size in `tidings_keyspace_memory_bytes{keyspace=".members"}`.
 
 mod watch;
 
@@ -128,6 +151,9 @@ impl MemberKeys {
     /// The last keys of the members that have left, failed or restarted within ten minutes, as this
     /// node has seen them. [`Node::leave`](crate::Node::leave) delivers them; after a crash or a
     /// network partition, they may be stale. A name has only its latest run.
+    ///
+    /// A worker that takes over can read here where its predecessor has stopped. A node keeps up to
+    /// 32 MiB of these keys, and has none of a member that departed before it joined.
     pub fn departed(&self) -> MemberKeySnapshot {
         MemberKeySnapshot { runs: self.node.shared().mirror.member_keys.departed() }
     }

@@ -32,6 +32,22 @@ impl Node {
     ///
     /// Events are only in memory. [`Node::leave`] hands them over, and [`Node::stop`] does not.
     ///
+    /// A crash of the sender can therefore leave some members without its last events. Such a
+    /// member raises the alarm when the sender restarts with its data directory and emits again,
+    /// unless it can reach none of the members that have those events. A program that restarts
+    /// should rebuild its state from keys or from a peer, and not from events.
+    ///
+    /// A node keeps at most 131,072 events and 128 MiB from all senders together, and beyond that
+    /// it drops the oldest quarter. So if about 190 senders are as far ahead as they can be at the
+    /// same time, even a connected member can miss events. If a sender is isolated for more than
+    /// 2 s, it goes on alone, and the others later get only its last `events_per_origin` events.
+    ///
+    /// One slow member cannot keep a sender below about 250 small events a second, unless it is the
+    /// only other member. The counter `events_delayed` shows how often this method has waited, and
+    /// `event_stragglers` how often it went on without a member. It never waits for the programs on
+    /// other nodes, so a watcher that reads too slowly gets an
+    /// [`EventGap`](crate::watch::EventGap).
+    ///
     /// # Errors
     ///
     /// Fails with [`Error::Refused`] if the name or the payload is too long or the node has left, and

@@ -47,6 +47,14 @@ impl Node {
     /// # Ok(()) }
     /// ```
     ///
+    /// Two seconds are ample on a healthy network, even if a disk that hangs delays the withdrawal
+    /// by one second. With such a disk, these lines take up to 10 s in all.
+    ///
+    /// A handler of questions can still write member keys until their delivery begins. The node
+    /// then waits until up to 16 members have confirmed the keys, and the others get them by
+    /// broadcast. The last node of a cluster whose other members have all left needs no
+    /// confirmation.
+    ///
     /// # Errors
     ///
     /// Fails with [`Error::KeysNotDelivered`] if no member confirms the node's own keys, and with

@@ -83,6 +83,9 @@ pub enum AskError {
 impl AskError {
     /// Whether the other program may have got the question, or may still get it. If not, you can
     /// ask again or elsewhere without having its work done twice.
+    ///
+    /// This is true for `Dropped`, `AnswerTooLong`, `Congested`, `Timeout` and `Broken`. After
+    /// those, repeat a question only if its work is idempotent.
     pub fn may_have_arrived(&self) -> bool {
         match self {
             AskError::UnknownMember { .. }

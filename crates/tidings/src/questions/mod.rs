@@ -25,6 +25,41 @@
 //! assert_eq!(b.ask_member(a.id(), "ping", limit).await?, b"pong");
 //! # Ok(()) }
 //! ```
+//!
+//! # Timeouts and overload
+//!
+//! A question is withdrawn when its timeout passes or its future is dropped. The other program then
+//! never gets it, unless it is in that program's channel already. A handler that has taken the
+//! question can await [`Question::abandoned`] to learn of the withdrawal.
+//!
+//! Ordinarily, the members that ask take turns, each with its oldest question. Withdrawals are a
+//! sign of overload, in which the oldest questions would expire before they are answered. So while
+//! withdrawals go on, the handler gets each member's newest question, and some older ones time out.
+//! The exception is a question that has waited twice as long as the withdrawn ones, which comes
+//! first. Short timeouts therefore do not starve questions with long ones, but if one node uses
+//! both, its questions with short timeouts may all expire.
+//!
+//! Choose a timeout of at least twice the usual time of an answer, including its wait for the
+//! handler. With less, callers that ask again at once can keep up an overload after its cause has
+//! gone. Under overload, the timeout should also exceed twice the round trip plus eight times the
+//! work on one batch, or on one question if the handler takes them singly. At 120 % load, about
+//! nine tenths of the handler's answers then come in time.
+//!
+//! [`Node::leave`](crate::Node::leave) refuses new questions, and waits up to 5 s for the answers
+//! to the open ones. So keep your handler running until it returns.
+//!
+//! # Limits
+//!
+//! - At most 4,096 questions to one member are open. Further ones wait at the member that asks,
+//!   oldest first. If they keep coming faster than they are answered, all can time out, so let the
+//!   callers limit their open questions.
+//! - A node holds 32 MiB of questions up to 16 KiB for its program, and 32 MiB of longer ones.
+//!   Further questions wait at the members that ask.
+//! - A short question or answer overtakes long ones, and waits behind at most 256 KiB of them.
+//! - While 16 MiB of answers to one member are unsent, further questions from that member wait.
+//!   Beyond 256 MiB, answers above 16 KiB fail with [`AskError::Congested`].
+//! - If the transfer of a question or an answer makes no progress for 30 s, the connection ends,
+//!   and its questions fail with [`AskError::Broken`].
 
 mod answering;
 mod asking;

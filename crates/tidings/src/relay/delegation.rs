@@ -94,7 +94,7 @@ async fn failure_of(network: &Network, peer: &str) -> io::Error {
     loop {
         sleep(LOOK_PERIOD).await;
         let status = network.mirror.members().get(peer).map(|member| member.status);
-        if !matches!(status, Some(Status::Alive | Status::Suspect)) {
+        if !status.is_some_and(Status::is_live) {
             return io::Error::other("it has failed or left");
         }
     }

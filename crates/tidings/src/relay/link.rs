@@ -1,7 +1,6 @@
 //! Sends requests to one member, again on each new stream, until they are answered or too old.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -10,7 +9,7 @@ use std::time::Duration;
 
 use tidings_proto::base::shares;
 use tidings_proto::flow::transfer::{SHORT_BYTES, longest_time};
-use tidings_proto::io::{Alarm, Status};
+use tidings_proto::io::Alarm;
 use tidings_proto::wire::record::{Bytes, Wire};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::AbortHandle;
@@ -97,7 +96,7 @@ impl Peer {
         }
     }
 
-    async fn carry(&self) -> io::Result<Infallible> {
+    async fn carry(&self) -> io::Result<!> {
         let addr = self.network.mirror.members().get(&self.name).map(|member| member.addr);
         let addr = addr.ok_or_else(|| io::Error::other("it is no member"))?;
         let opening = self.network.streams.connect((&self.name, addr), PROTOCOL, 0);
@@ -148,9 +147,11 @@ impl Peer {
     }
 
     fn is_live_at(&self, addr: SocketAddr) -> bool {
-        self.network.mirror.members().get(&self.name).is_some_and(|member| {
-            member.addr == addr && matches!(member.status, Status::Alive | Status::Suspect)
-        })
+        self.network
+            .mirror
+            .members()
+            .get(&self.name)
+            .is_some_and(|member| member.addr == addr && member.status.is_live())
     }
 
     /// Waits for requests, and returns the numbers and copies of the oldest.

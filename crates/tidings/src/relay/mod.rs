@@ -146,7 +146,7 @@ impl Relay {
             let link = link.or_insert_with(|| Link::new(&self.network, name));
             // A failed member gets it too, because a link returns before gossip says so.
             let answer = link.push(number, Arc::clone(&bytes), is_message);
-            let is_live = matches!(member.status, Status::Alive | Status::Suspect);
+            let is_live = member.status.is_live();
             awaited.push((answer.filter(|_| member.status != Status::Failed), is_live));
         }
         let deadline = Instant::now() + PATIENCE;

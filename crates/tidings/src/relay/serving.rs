@@ -1,7 +1,6 @@
 //! Answers the requests of other relays, each at most once and in the order of its sender.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -49,7 +48,7 @@ impl Server {
         self.network.setup.delegations.send(delegation).map_err(io::Error::other)
     }
 
-    async fn serve(&self, mut sender: Sender, mut receiver: Receiver) -> io::Result<Infallible> {
+    async fn serve(&self, mut sender: Sender, mut receiver: Receiver) -> io::Result<!> {
         receiver.move_here()?;
         let peer = receiver.peer();
         let name = peer.name().map(Arc::from);

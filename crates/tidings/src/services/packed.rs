@@ -53,6 +53,7 @@ pub struct Endpoint<'a> {
     pub port: u16,
     /// See [`Service::weights`].
     pub weights: Weights,
+    meta: List<'a>,
     tagged_addresses: List<'a>,
 }
 
@@ -93,6 +94,11 @@ impl PackedService {
     /// See [`Service::tags`].
     pub fn tags(&self) -> impl Iterator<Item = &str> {
         read_tags(&self.0).expect(ENCODED_HERE).0.read(|r| r.text(ANY, "tag"))
+    }
+
+    /// See [`Service::meta`].
+    pub fn meta(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.endpoint().meta.read(|r| Ok((r.text(ANY, "meta")?, r.text(ANY, "meta")?)))
     }
 
     /// Its addresses, port and weights.
@@ -200,10 +206,10 @@ fn read_tags(record: &[u8]) -> Decoded<(List<'_>, Reader<'_>)> {
 fn read_endpoint(record: &[u8]) -> Decoded<(Endpoint<'_>, Reader<'_>)> {
     let (_, mut r) = read_tags(record)?;
     let (address, port) = (r.text(ANY, "address")?, number(&mut r, "port")?);
-    let _meta = List::skip(&mut r, |r| skip_text(r).and_then(|()| skip_text(r)))?;
+    let meta = List::skip(&mut r, |r| skip_text(r).and_then(|()| skip_text(r)))?;
     let tagged_addresses = List::skip(&mut r, |r| tagged_address(r).map(drop))?;
     let weights = Weights::decode(&mut r)?;
-    Ok((Endpoint { address, port, weights, tagged_addresses }, r))
+    Ok((Endpoint { address, port, weights, meta, tagged_addresses }, r))
 }
 
 /// The creation index and the named ports, unless the record ends before them.
@@ -279,6 +285,7 @@ mod tests {
             prop_assert_eq!(&packed.unpack(&service.id), &service);
             prop_assert_eq!((packed.name(), packed.health()), (&*service.name, service.health()));
             prop_assert!(packed.tags().eq(&service.tags));
+            prop_assert!(packed.meta().eq(service.meta.iter().map(|(a, b)| (&**a, &**b))));
             prop_assert!(packed.results().eq(service.checks.iter().map(|it| (&*it.id, it.health))));
             let endpoint = packed.endpoint();
             prop_assert_eq!(endpoint.address, &service.address);

@@ -107,7 +107,7 @@ impl PackedInstance {
         host.external = external.map(ExternalNode::decode).transpose()?.map(Arc::new);
         let encoded = r.bytes(record.len(), "service")?;
         let service = Service::decode(service_id, encoded)?;
-        // A gateway of a release before 0.8 passes on no creation index.
+        // An instance that was stored before 0.8 has no creation index until its agent writes it.
         let created = created_in(encoded).or(old.map(|old| old.created)).unwrap_or(index);
         let pairs =
             host.external.as_ref().map_or(0, |it| it.meta.len() + it.tagged_addresses.len());

@@ -25,11 +25,7 @@ pub(super) fn handler(node: WeakHandle) -> Handler {
     })
 }
 
-async fn serve(
-    node: &WeakHandle,
-    mut sender: Sender,
-    mut receiver: Receiver,
-) -> io::Result<std::convert::Infallible> {
+async fn serve(node: &WeakHandle, mut sender: Sender, mut receiver: Receiver) -> io::Result<!> {
     loop {
         timeout(IDLE_LIMIT, receiver.receive()).await??;
         let writes = node.query(last_writes).await.map_err(io::Error::other)?;

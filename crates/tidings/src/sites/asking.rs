@@ -1,5 +1,7 @@
 //! Sends one request on a route, and waits for its reply.
 
+use tidings_proto::base::searched::OUTCOME_UNKNOWN;
+
 use super::error::{Fault, SiteError};
 use super::link::{Closed, unreadable};
 use super::message::{Reply, Request};
@@ -12,7 +14,7 @@ pub(super) async fn ask(lease: &Lease, site: &str, request: &Request) -> Result<
     let may_repeat = !is_write || Bug::RepeatsWrites.is_planted();
     let (request, mut tries) = (request.encode(), 0);
     let lost = |why: &str| match is_write {
-        true => SiteError::new(site, Fault::OutcomeUnknown, format!("outcome unknown: {why}")),
+        true => SiteError::new(site, Fault::OutcomeUnknown, format!("{OUTCOME_UNKNOWN}: {why}")),
         false => SiteError::unreachable(site, why),
     };
     loop {

@@ -174,7 +174,7 @@ impl Company {
                 let new = Absence { incarnation, since: now, is_witnessed: false };
                 absences.insert(id, known.unwrap_or(new));
             }
-            if matches!(member.status, Status::Alive | Status::Suspect) {
+            if member.status.is_live() {
                 self.met.insert(member.id);
             }
         }

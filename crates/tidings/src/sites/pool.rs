@@ -18,7 +18,7 @@ use super::route::{Candidate, Dialer, Lease, Route};
 use super::shown::Shown;
 use super::tasks::Tasks;
 use crate::driver::Handle;
-use crate::members::{Member, Status};
+use crate::members::Member;
 use crate::mutex::locked;
 
 pub(super) struct Pool {
@@ -263,7 +263,7 @@ fn may_hold(member: &Member, claim: &Claim) -> bool {
 }
 
 fn is_present(member: &&Member) -> bool {
-    matches!(member.status, Status::Alive | Status::Suspect)
+    member.status.is_live()
 }
 
 /// The tag in which a member of the pool names the keys of its cluster, separated by blanks.

@@ -49,7 +49,7 @@ impl Gossip {
         let (link, Some(weight)) = (self.link.clone(), self.weight) else { return };
         let offering = async move {
             loop {
-                match link.announce(STORE_TAG, Some(format!("{id} {weight} {MARKS}"))).await {
+                match link.announce(STORE_TAG, Some(format!("{id} {weight}"))).await {
                     Ok(()) | Err(Error::Stopped) => return,
                     Err(error) => tracing::warn!("this node cannot offer its store: {error}"),
                 }
@@ -174,8 +174,6 @@ async fn follow_round_trips(link: WeakHandle, attached: Arc<Attached>) {
     }
 }
 
-/// Without these words in an offer, release 0.8 would found a store without databases and ordering.
-const MARKS: &str = "db order";
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 const SPREADING_TIME: Duration = Duration::from_secs(10);
 const ROUND_TRIP_PAUSE: Duration = Duration::from_secs(10);

@@ -1,7 +1,6 @@
 //! The thread that keeps the store's files: it opens them, commits, measures the room, and opens
 //! them again whenever they may be damaged.
 
-use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use super::inbox::Arrival;
 
 /// Dropping it ends the thread and waits for it, so that the files are free afterwards.
 pub(super) struct Thread {
-    running: Option<mpsc::Sender<Infallible>>,
+    running: Option<mpsc::Sender<!>>,
     handle: Option<JoinHandle<()>>,
 }
 
@@ -26,7 +25,7 @@ struct Keeper {
     attached: Arc<Attached>,
     /// Takes the first news, if the start of the node still waits for it.
     start: Option<SyncSender<io::Result<Opened>>>,
-    running: Receiver<Infallible>,
+    running: Receiver<!>,
 }
 
 impl Thread {

@@ -4,14 +4,13 @@
 //! a peer that gossip does not know yet, and both sides notice when packets are lost.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tidings_proto::io::{Member, Status};
+use tidings_proto::io::Member;
 use tidings_store::io::{Input, Rights};
 use tidings_store::limits::PACKET_BYTES_MAX;
 use tidings_store::ring::Ring;
@@ -67,7 +66,7 @@ pub(super) struct Link {
     number: u64,
     queue: mpsc::UnboundedSender<Vec<u8>>,
     queued_bytes: Arc<AtomicUsize>,
-    _held: oneshot::Sender<Infallible>,
+    _held: oneshot::Sender<!>,
 }
 
 /// The task's end.
@@ -75,7 +74,7 @@ struct Outgoing {
     number: u64,
     queue: mpsc::UnboundedReceiver<Vec<u8>>,
     queued_bytes: Arc<AtomicUsize>,
-    dropped: oneshot::Receiver<Infallible>,
+    dropped: oneshot::Receiver<!>,
 }
 
 impl Links {
@@ -300,7 +299,7 @@ impl Network {
 
 /// A suspect is most often alive.
 pub(super) fn is_live(member: &Member) -> bool {
-    matches!(member.status, Status::Alive | Status::Suspect)
+    member.status.is_live()
 }
 
 /// How long a node that has started may take to learn the members.

@@ -66,8 +66,6 @@ pub use self::error::{Error, RingError};
 #[doc(hidden)]
 pub use self::inbox::Pending;
 pub use self::keys::{Scan, Store};
-#[doc(hidden)]
-pub use self::migration::migration_obstacle;
 pub(crate) use self::options::Options;
 pub use self::plan::{Change, Fate, Plan, PlannedMember, Warning};
 #[doc(hidden)]

@@ -155,8 +155,7 @@ impl Report {
     fn of(report: io::Report) -> Report {
         let io::Report { epoch, to_copy, keys, tombstones, strays, hints, bytes, .. } = report;
         let is_ready = report.is_loaded && report.is_warm;
-        let room = report.condition.0.as_ref().map(|it| it.room);
-        let condition = report.condition.0.unwrap_or_default();
+        let condition = report.condition;
         Report {
             epoch,
             is_ready,
@@ -166,8 +165,8 @@ impl Report {
             strays,
             hints,
             bytes,
-            disk_bytes: room.map(|room| room.disk_bytes),
-            free_bytes: room.map(|room| room.free_bytes),
+            disk_bytes: Some(condition.room.disk_bytes),
+            free_bytes: Some(condition.room.free_bytes),
             is_full: condition.room.is_low,
             lacking: condition.lacking.len(),
             is_damaged: !condition.damaged.is_empty(),

@@ -21,6 +21,10 @@ pub enum Error {
     },
     /// The write was sent, but no answer came. It may have taken effect, or may do so later. Repeat
     /// it only with a condition that the first attempt would have broken.
+    ///
+    /// If the repetition fails with [`Error::Unmet`], the write that came first may be your own
+    /// first attempt. To find out, let the transaction also create a key with a unique name, and
+    /// look for that key, as the example `transfer` does.
     #[error("{}", Inner::OutcomeUnknown { silent: silent.clone() })]
     OutcomeUnknown {
         /// The names of the voters that do not answer.

@@ -83,6 +83,23 @@ impl Lock {
     ///
     /// A node that is cut off learns this before another gets the lock. A process that is paused
     /// cannot, which is why there is a [token](Lock::token).
+    ///
+    /// When another node can take the lock depends on the cause:
+    ///
+    /// - After a release or a leave, it can do so at once. Let [`Lock::release`] finish before you
+    ///   stop the node.
+    /// - After a stop, a crash, a pause or a network partition, it waits until gossip has reported
+    ///   the failure, and 3 s have passed since the holder's last contact with the Raft leader. For
+    ///   an isolated holder, gossip needs 6 to 10 s.
+    /// - If the holder restarts before gossip notices, it waits until the lock's session expires,
+    ///   for up to 20 s.
+    /// - If the voters have no quorum, it waits for the quorum. After an outage of more than 10 s,
+    ///   it waits for another 20 s.
+    /// - If somebody deletes the key, it can take the lock at once, at about the time when the
+    ///   holder learns of the loss.
+    ///
+    /// With [`Config::wan`](crate::Config::wan), the Raft leader waits 15 s instead of 3 s, and the
+    /// holder gives up within 10 s.
     pub async fn lost(&self) {
         self.keeper.closed().await;
     }

@@ -35,6 +35,9 @@
 //! [`Error::OutcomeUnknown`], and after its future was dropped, a write may still take effect.
 //!
 //! These are the keys and locks that agents serve under `/v1/kv`.
+//!
+//! Agents can be the voters too, and backups of the log need an agent in the cluster. In your
+//! program's logging, filter out the target `openraft`, which reports every lost message.
 
 mod election;
 mod error;

@@ -169,7 +169,7 @@ impl Status {
                 model::Role::Learner => Role::Learner,
                 model::Role::Spare => Role::Spare,
             },
-            trouble: it.trouble,
+            trouble: it.trouble.map(|trouble| trouble.to_string()),
         };
         let prefix = |it: model::Prefix| Prefix {
             text: if it.bytes.is_empty() { "/".to_owned() } else { text(&it.bytes) },

@@ -73,6 +73,28 @@
 //! sent to in the last five minutes, and replaces one that stalls. So expect two streams for each
 //! other member, one in each direction. Every member must be able to connect to every other one.
 //!
+//! Check your limit of open files for those streams. A node opens at most 2,048 of them and accepts
+//! at most 4,096, so beyond about 2,000 members you need datagrams. A stream counts as stalled
+//! after four seconds. The first datagram for a member waits for a handshake, and a lost packet
+//! delays those behind it, so use [`Config::wan`](crate::Config::wan) between regions.
+//!
+//! # Threads
+//!
+//! [`Transport::listen`] runs in the task that awaits the start, but the sockets, timers and tasks
+//! that it creates belong to the node's runtime. [`Transport::connect`], the listener, the streams
+//! and the datagrams run on that runtime, with two exceptions. The store's thread reads and writes
+//! the store's streams. If a question gets a connection of its own, the task that asks opens and
+//! uses that connection.
+//!
+//! # Limits
+//!
+//! - All members of a cluster need the same kind of transport, and the agent has only UDP and TCP.
+//! - Each member needs an address of its own. That of a load balancer will not do.
+//! - Gateways reach other sites over UDP and TCP, and their keyring for that traffic must be a
+//!   file. Certificates for signatures must be files too.
+//! - Some alarms speak of UDP, TCP and the flags of the agent, whatever the transport is. Read UDP
+//!   as datagrams, and TCP as streams.
+//!
 //! # Security
 //!
 //! With [`Builder::keys`](crate::Builder::keys), the node encrypts what it gives to the transport,

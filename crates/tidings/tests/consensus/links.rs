@@ -46,7 +46,7 @@ async fn a_node_that_cannot_reach_the_leader_keeps_its_lock_and_works_through_a_
         assert_eq!((status.leader.as_deref(), status.term), (Some(leader), term));
         assert_eq!(status.remedy, None);
         let row = status.voters.iter().find(|row| row.role == Role::Leader).unwrap();
-        let trouble = row.trouble.as_deref().unwrap();
+        let trouble = row.trouble.as_ref().unwrap().to_string();
         assert!(
             trouble.starts_with("answers only through") && trouble.ends_with(&format!("{on:?}"))
         );

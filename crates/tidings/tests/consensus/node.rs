@@ -168,7 +168,8 @@ async fn the_files_are_free_after_a_stop_and_a_damaged_record_is_learned_again()
         })
         .await;
         let status = node.consensus().status().await.unwrap();
-        assert!(status.voters.iter().all(|row| row.trouble.as_deref().is_none_or(is_slow)));
+        let mut troubles = status.voters.iter().filter_map(|row| row.trouble.as_ref());
+        assert!(troubles.all(|trouble| is_slow(&trouble.to_string())));
         log = Some(status.log);
         until("it is stored", async || dir.path().join("consensus.known").exists()).await;
         node.stop().await;

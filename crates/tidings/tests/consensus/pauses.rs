@@ -34,7 +34,7 @@ async fn while_all_disks_pause_only_writes_fail() {
     };
     tokio::join!(biased; writing, reading);
     let during = cluster.status().await;
-    let troubles = during.voters.iter().filter_map(|row| row.trouble.as_deref());
+    let troubles = during.voters.iter().filter_map(|row| Some(row.trouble.as_ref()?.to_string()));
     assert_eq!(troubles.filter(|it| it.ends_with("s for its disk")).count(), 3, "{during:?}");
     assert!(during.remedy.unwrap().ends_with(r#"check the disks of "a", "b", "c""#));
 

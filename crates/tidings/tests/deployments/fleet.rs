@@ -1,6 +1,6 @@
 //! Workers of the example `handover`, and a record of who really serves each shard.
 //!
-//! They start with the lines of `docs/library/sharding.md`, and the cluster has no other members.
+//! They start with the lines of `examples/handover/README.md`, and there are no other members.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,7 +14,7 @@ use super::watchdog::WorkerError;
 use super::worker;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// What `docs/library/sharding.md` asks of a supervisor.
+/// What `examples/handover/README.md` asks of a supervisor.
 const RESTART_DELAY: Duration = Duration::from_secs(20);
 /// The same if two workers can be in a crash loop at once.
 const RESTART_DELAY_OF_TWO: Duration = Duration::from_secs(60);

@@ -2,13 +2,12 @@
 
 pub(crate) mod reload;
 
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
 use sd_notify::NotifyState;
 use tidings::Node;
-use tidings_http::ready;
+use tidings_server::health::readiness::ready;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// A node whose seeds do not answer retries forever. Other units do not wait longer than this.
@@ -25,7 +24,7 @@ impl Supervisor {
     }
 
     /// Keeps systemd from ending an agent that waits for its certificate.
-    pub(crate) async fn report_enrolling(&self) -> Infallible {
+    pub(crate) async fn report_enrolling(&self) -> ! {
         notify(&[NotifyState::Status("waiting for a voter to enrol this host")]);
         sleep_until(self.ready_by).await;
         notify(&[NotifyState::Ready]);

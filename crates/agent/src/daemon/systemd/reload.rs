@@ -54,7 +54,9 @@ async fn answer_next(
     reloads.send(ReloadRequest { force, answer }).await.map_err(io::Error::other)?;
     let result = match answered.await {
         Ok(Ok(reloaded)) => Ok(reloaded),
-        Ok(Err(Failure::Misuse(text) | Failure::Failed(text))) => Err(text),
+        Ok(Err(Failure::Misuse(text) | Failure::Failed(text) | Failure::Refused(_, text))) => {
+            Err(text)
+        }
         Ok(Err(Failure::PipeClosed)) | Err(_) => Err("the agent is shutting down".to_owned()),
     };
     stream.write_all(&serde_json::to_vec(&result)?).await

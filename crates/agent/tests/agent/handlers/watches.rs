@@ -70,6 +70,23 @@ fn a_script_gets_a_rising_index_although_clients_get_a_hash() {
 }
 
 #[test]
+fn a_program_that_fails_runs_again_and_is_named_until_it_succeeds() {
+    let failing = watch(KEY, "test -e repaired && cat > rendered");
+    let host = Host::new(&(failing + &watch("type = 'event'", "echo >> events; false")));
+    let agent = host.start("a", &[]);
+    assert_eq!(agent.put("/v1/kv/a/k", b"1").status, 200);
+    let is_named = || agent.get("/v1/tidings/verdict").text().contains("watch_failed");
+    eventually("the status names it", || is_named().then_some(()));
+
+    host.write("repaired", "");
+    eventually("the present value arrives", || {
+        host.read("rendered").contains("MQ==").then_some(())
+    });
+    eventually("the status is clean", || (!is_named()).then_some(()));
+    assert_eq!(host.read("events"), "\n");
+}
+
+#[test]
 fn a_read_that_fails_raises_an_alarm_and_runs_nothing() {
     let host = Host::new(&watch("type = 'nodes', filter = 'Nope == 1'", "echo >> ran"));
     let agent = host.start("a", &[]);

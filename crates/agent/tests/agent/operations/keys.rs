@@ -51,8 +51,12 @@ struct Watcher(Child, mpsc::Receiver<String>);
 
 impl Watcher {
     fn start(agent: &Agent, flags: &[&str]) -> Watcher {
+        Watcher::of(agent, &[&["kv", "watch", "--initial"], flags].concat())
+    }
+
+    fn of(agent: &Agent, words: &[&str]) -> Watcher {
         let mut command = tidings();
-        command.args(["--http-addr", &agent.http, "kv", "watch", "--initial"]).args(flags);
+        command.args(["--http-addr", &agent.http]).args(words);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let (lines, (sender, receiver)) =
             (BufReader::new(child.stdout.take().unwrap()).lines(), mpsc::channel());
@@ -91,6 +95,39 @@ fn a_watch_follows_both_kinds_of_keys_and_new_prefixes() {
     shell.ok("consensus prefix add n/");
     shell.ok("kv put n/k 3");
     assert_eq!(text.line(), "n/k = 3");
+}
+
+#[test]
+fn watching_commands_print_what_has_changed_while_their_agent_was_away() {
+    let (dir, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let shell = Shell { agent: &a, folder: dir.path() };
+    let flags = ["--join", &a.gossip, "--http", &crate::support::free_address()];
+    for line in ["kv put gone 1", "kv put same 1", "flag set same 1", "event send old"] {
+        shell.ok(line);
+    }
+    let mut b = Agent::start("b", &flags);
+    b.wait_until_ready();
+    let commands = [&["kv", "watch"][..], &["flag", "watch"], &["monitor", "--types", "event"]];
+    let watchers = commands.map(|words| Watcher::of(&b, words));
+    eventually("they read", || b.get("/metrics").text().contains("watchers 3").then_some(()));
+    let [keys, flag, monitor] = &watchers;
+    has(&monitor.line(), "members");
+    for line in ["kv put seen 1", "flag set seen 1", "event send seen"] {
+        shell.ok(line);
+    }
+    assert_eq!([keys.line(), flag.line()], ["seen = 1", "seen = 1"]);
+    has(&monitor.line(), "event    seen");
+
+    b.signal("TERM");
+    b.wait();
+    for line in ["kv put new 2", "kv delete gone", "flag set new 2", "event send new"] {
+        shell.ok(line);
+    }
+    let _b = Agent::start("b", &flags);
+    assert_eq!([keys.line(), keys.line(), flag.line()], ["new = 2", "gone deleted", "new = 2"]);
+    for part in ["lagged", "members", "event    new"] {
+        has(&monitor.line(), part);
+    }
 }
 
 #[test]

@@ -151,7 +151,7 @@ fn redis_clients_that_do_not_read_lock_nobody_out() {
             assert_eq!(writer.ask(&format!("HSET wide {field} {}", &value[500_000..])), ":1");
         }
 
-        let loads = [(20, "GET long\r\n".repeat(30)), (4, "HGETALL wide\r\n".to_owned())];
+        let loads = [(50, "GET long\r\n".repeat(30)), (4, "HGETALL wide\r\n".to_owned())];
         for (clients, commands) in loads {
             let mut idle = Vec::from_iter((0..clients).map(|_| host.redis()));
             idle.iter_mut().for_each(|client| client.send(&commands));

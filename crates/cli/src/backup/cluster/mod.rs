@@ -15,6 +15,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use tidings_server::api::status::{Connection, Status};
+use tidings_server::failure::ErrorCode;
 use tidings_server::failure::Failure;
 
 use crate::client::Client;
@@ -69,7 +70,7 @@ pub(crate) fn restore(agent: &Client, flags: &Restore) -> Result<(), Failure> {
 /// The agent names only the right for one request, so each try would reveal one more.
 fn with_rights(failure: Failure, rights: &str) -> Failure {
     match failure {
-        Failure::Failed(text) if text.contains("Permission denied") => {
+        Failure::Refused(ErrorCode::Denied, text) => {
             Failure::Failed(format!("{}; {rights}", text.trim_end()))
         }
         other => other,

@@ -25,13 +25,7 @@ pub(super) fn save(agent: &Client, folder: &Path) -> Result<Store, Failure> {
     let Status { copies_wanted: copies, databases, .. } = status(agent)?;
     let path = folder.join(STORE_FILE);
     backup::save(agent, &path)?;
-    Ok(Store {
-        file: folder::checksum(&path)?,
-        copies,
-        databases,
-        ordering: true,
-        linearizable: true,
-    })
+    Ok(Store { file: folder::checksum(&path)?, copies, databases })
 }
 
 pub(super) fn plan<'a>(

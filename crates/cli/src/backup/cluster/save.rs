@@ -64,7 +64,7 @@ fn unless_out_of_reach<T>(
     saved: Option<Result<T, Failure>>,
 ) -> Result<Option<T>, Failure> {
     match saved {
-        Some(Err(Failure::Failed(why))) if cluster.is_isolated => {
+        Some(Err(Failure::Failed(why) | Failure::Refused(_, why))) if cluster.is_isolated => {
             warn(&format!("the backup leaves out {part}: {why}"));
             Ok(None)
         }

@@ -125,7 +125,7 @@ fn questions_page(flags: &Flags, pictures: &mut BTreeSet<PathBuf>) -> Result<Str
     }
     Ok(format!(
         "# Twenty questions, answered by experiments\n\nThese are the measurements behind \
-         [the answers in the manual](../../docs/concepts/questions.md). This page is written by \
+         [the answers](twenty-questions.md). This page is written by \
          `make results`, with {RELEASE}.\n\n\
          The column \"common answer\" has the number that the common answer gives or implies, and \
          is never checked. *The core* is the protocol's code.\n\n{}{body}",

@@ -14,6 +14,7 @@ mod writable;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
+use tidings::errors::OR_FORCE;
 use tidings_server::api::reload::Reloaded;
 use tidings_server::config::elsewhere;
 use tidings_server::config::fingerprints::HISTORY_FILE;
@@ -260,8 +261,8 @@ fn with_state(failure: Failure) -> Failure {
 
 /// The agent advises force, but cannot know whether any peer has signed the ACLs again.
 fn warn_of_forcing(why: &str) -> String {
-    match why.contains(ADVICE_TO_FORCE) {
-        true => why.replace(ADVICE_TO_FORCE, "") + ". " + MISSED_CERTIFICATE,
+    match why.contains(OR_FORCE) {
+        true => why.replace(OR_FORCE, "") + ". " + MISSED_CERTIFICATE,
         false => why.to_owned(),
     }
 }
@@ -319,7 +320,6 @@ impl Installed {
 const STILL_STARTING: &str = "the agent is not ready yet, perhaps because it waits for other \
     hosts: see `systemctl status tidings`";
 const UNCHANGED: &str = "nothing was changed";
-const ADVICE_TO_FORCE: &str = ", or force the reload";
 const MISSED_CERTIFICATE: &str = "This host has missed its certificate of the new CA. If a voter \
     already runs with these files and has the ACLs, stop this agent and deploy again. If none \
     does, that would invalidate all ACLs, so follow docs/operating/team.md#if-the-folder-is-lost";

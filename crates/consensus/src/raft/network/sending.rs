@@ -271,7 +271,7 @@ impl Link {
         let Some(previous) = append.previous else { return Ok(append) };
         let range = previous.index.saturating_sub(OVERLAP)..previous.index + 1;
         let read = self.links.log.read(range, PART_BYTES).await;
-        let mut entries = read.map_err(|reason| unreachable(&reason))?;
+        let mut entries = read.map_err(|error| unreachable(&error.to_string()))?;
         if entries.last().map(|entry| entry.log_id) != Some(previous) {
             return Ok(append);
         }

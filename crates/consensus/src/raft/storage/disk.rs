@@ -13,18 +13,18 @@ use crate::raft::format::{Entry, EntryId, Format, Snapshot, Vote};
 
 /// No method blocks. Each queues its work when it is called, not when its future is polled.
 pub(super) trait Disk: Send + Sync {
-    /// A line for the operator that names the file.
-    fn fault(&self, reason: &str) -> String;
+    /// Names the file in an error.
+    fn fault(&self, error: DiskError) -> DiskError;
     /// Stores the changes together, after all earlier ones, and calls back when they are durable.
     fn write(&self, changes: Vec<Change>, done: Done);
     /// Reads entries that are durable. Later writes do not affect the result.
-    fn read(&self, range: Range<u64>, batch: Batch) -> Later<'static, Result<Batch, String>>;
+    fn read(&self, range: Range<u64>, batch: Batch) -> Later<'static, Result<Batch, DiskError>>;
     /// Durably replaces the snapshot.
-    fn save_snapshot(&self, snapshot: Snapshot) -> Later<'static, Result<(), String>>;
+    fn save_snapshot(&self, snapshot: Snapshot) -> Later<'static, Result<(), DiskError>>;
     /// The last snapshot that is durable.
-    fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, String>>;
+    fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, DiskError>>;
     /// Looks at the files after each pause, and completes when they are gone or damaged.
-    fn next_fault(self: Arc<Self>, _pause: Duration) -> Later<'static, String> {
+    fn next_fault(self: Arc<Self>, _pause: Duration) -> Later<'static, DiskError> {
         Box::pin(std::future::pending())
     }
     /// Runs long work where it delays neither the async thread nor the log.
@@ -33,14 +33,14 @@ pub(super) trait Disk: Send + Sync {
     fn close(&self) -> Later<'static, ()>;
 }
 
-pub(super) type Done = Box<dyn FnOnce(Result<(), String>) + Send>;
+pub(super) type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 
 impl dyn Disk {
     /// Completes when these changes and all earlier ones are durable.
-    pub(super) fn store(&self, changes: Vec<Change>) -> Later<'static, Result<(), String>> {
+    pub(super) fn store(&self, changes: Vec<Change>) -> Later<'static, Result<(), DiskError>> {
         let (done, stored) = oneshot::channel();
         self.write(changes, Box::new(|result| drop(done.send(result))));
-        Box::pin(async { stored.await.unwrap_or_else(|_| Err(CLOSED.to_owned())) })
+        Box::pin(async { stored.await.unwrap_or_else(|_| Err(CLOSED.into())) })
     }
 
     /// For changes that nobody waits for. If they fail, the next write reports it.
@@ -51,10 +51,10 @@ impl dyn Disk {
     pub(super) fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Later<'static, Result<T, String>> {
+    ) -> Later<'static, Result<T, DiskError>> {
         let (done, result) = oneshot::channel();
         self.offload(Box::new(|| drop(done.send(work()))));
-        Box::pin(async { result.await.map_err(|_| CLOSED.to_owned()) })
+        Box::pin(async { result.await.map_err(|_| CLOSED.into()) })
     }
 }
 
@@ -122,10 +122,10 @@ pub(super) struct Opened {
 
 impl Opened {
     pub(super) fn decode(
-        slot: impl Fn(Slot) -> Result<Option<Vec<u8>>, String>,
+        slot: impl Fn(Slot) -> Result<Option<Vec<u8>>, DiskError>,
         last_entry: Option<&[u8]>,
         bytes: u64,
-    ) -> Result<Opened, String> {
+    ) -> Result<Opened, DiskError> {
         let purged = decoded(slot(Slot::Purged)?.as_deref())?;
         Ok(Opened {
             id: decoded(slot(Slot::Id)?.as_deref())?.ok_or_else(|| damaged("it has no id"))?,
@@ -160,7 +160,7 @@ impl Batch {
     }
 
     /// Adds an entry from the disk. Returns false if the batch is full.
-    pub(super) fn decode(&mut self, bytes: &[u8]) -> Result<bool, String> {
+    pub(super) fn decode(&mut self, bytes: &[u8]) -> Result<bool, DiskError> {
         if !self.admits(bytes.len()) {
             return Ok(false);
         }
@@ -175,23 +175,49 @@ impl Batch {
     }
 }
 
-pub(super) fn damaged(reason: impl Display) -> String {
-    format!("{DAMAGED}{reason})")
+/// A line for the operator, and what the voter has to do about it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub(crate) struct DiskError {
+    text: String,
+    /// The files may have lost votes or entries, so the voter must set them aside.
+    pub(super) is_damage: bool,
 }
 
-/// Whether an error comes from [`damaged`]. Errors are text, because they pass through openraft.
-pub(super) fn is_damage(error: &str) -> bool {
-    error.contains(DAMAGED)
+impl DiskError {
+    pub(super) fn in_file(self, file: impl Display) -> DiskError {
+        DiskError { text: format!("{file}: {}", self.text), ..self }
+    }
 }
 
-pub(super) fn decoded<T: Format>(bytes: Option<&[u8]>) -> Result<Option<T>, String> {
+impl From<&str> for DiskError {
+    fn from(text: &str) -> DiskError {
+        failed(text)
+    }
+}
+
+impl From<DiskError> for String {
+    fn from(error: DiskError) -> String {
+        error.text
+    }
+}
+
+pub(super) fn failed(reason: impl Display) -> DiskError {
+    DiskError { text: reason.to_string(), is_damage: false }
+}
+
+pub(super) fn damaged(reason: impl Display) -> DiskError {
+    DiskError { text: format!("the file is corrupt ({reason})"), is_damage: true }
+}
+
+pub(super) fn decoded<T: Format>(bytes: Option<&[u8]>) -> Result<Option<T>, DiskError> {
     bytes.map(T::decode).transpose().map_err(unknown)
 }
 
 /// The checksums are right, so this is what some release has written.
-fn unknown(reason: impl Display) -> String {
-    format!("it has a record that this release cannot read ({reason}): run the one that wrote it")
+fn unknown(reason: impl Display) -> DiskError {
+    let remedy = "run the one that wrote it";
+    failed(format_args!("it has a record that this release cannot read ({reason}): {remedy}"))
 }
 
-const DAMAGED: &str = "the file is corrupt (";
 pub(super) const CLOSED: &str = "the file of this voter is closed";

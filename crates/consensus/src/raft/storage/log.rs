@@ -14,7 +14,7 @@ use openraft::{LogIdOptionExt, RaftLogReader};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::disk::{Batch, Change, Disk, Opened, Slot};
+use super::disk::{Batch, Change, Disk, DiskError, Opened, Slot};
 use super::tail::{Recent, Tail};
 use crate::machine::locked;
 use crate::raft::format::{Entry, EntryId, Format, Vote};
@@ -109,7 +109,7 @@ impl Log {
         &self,
         range: Range<u64>,
         bytes_max: usize,
-    ) -> Result<Vec<Entry>, String> {
+    ) -> Result<Vec<Entry>, DiskError> {
         let mut batch = Batch::new(bytes_max);
         let (older, recent) = {
             let known = locked(&self.known);
@@ -156,7 +156,7 @@ impl Log {
             let position = entry.log_id.index;
             if let Some(last) = known.last.filter(|last| last.index + 1 != position) {
                 let reason = format!("entry {position} cannot follow entry {}", last.index);
-                return Err(io::Error::other(self.disk.fault(&reason)));
+                return Err(io::Error::other(self.disk.fault(reason.as_str().into())));
             }
             let bytes = entry.encode();
             known.last = Some(entry.log_id);
@@ -247,7 +247,7 @@ impl RaftLogStorage<Types> for Log {
         let (write, changes) = self.push(entries.into_iter())?;
         let known = self.known.clone();
         let write_ended = self.write_ended.clone();
-        let done = move |result: Result<(), String>| {
+        let done = move |result: Result<(), DiskError>| {
             if result.is_ok() {
                 let mut known = locked(&known);
                 known.tail.flushed(write);

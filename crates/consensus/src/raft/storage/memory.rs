@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::disk::{Batch, CLOSED, Change, Disk, Done, Opened, Opening, Slot};
+use super::disk::{Batch, CLOSED, Change, Disk, DiskError, Done, Opened, Opening, Slot};
 use crate::cluster::Later;
 use crate::machine::locked;
 use crate::raft::Tasks;
@@ -80,7 +80,7 @@ impl MemoryDisk {
         &self,
         opening: Opening,
         tasks: &Tasks,
-    ) -> Result<(Arc<dyn Disk>, Opened), String> {
+    ) -> Result<(Arc<dyn Disk>, Opened), DiskError> {
         let mut device = locked(&self.0);
         if device.user.is_some() {
             return Err(fault("another process uses it"));
@@ -169,7 +169,7 @@ impl Device {
         std::mem::take(&mut self.queue)
     }
 
-    fn store(&mut self, write: Write) -> Result<(), String> {
+    fn store(&mut self, write: Write) -> Result<(), DiskError> {
         self.has_failed |= self.is_full;
         if self.has_failed {
             return Err(fault(FULL));
@@ -207,13 +207,13 @@ impl Handle {
             self.user.notify_one();
         } else {
             drop(device);
-            done(Err(CLOSED.to_owned()));
+            done(Err(CLOSED.into()));
         }
     }
 
-    fn with<T>(&self, read: impl FnOnce(&Device) -> Result<T, String>) -> Result<T, String> {
+    fn with<T>(&self, read: impl FnOnce(&Device) -> Result<T, DiskError>) -> Result<T, DiskError> {
         let device = locked(&self.disk.0);
-        if device.is_used_by(&self.user) { read(&device) } else { Err(CLOSED.to_owned()) }
+        if device.is_used_by(&self.user) { read(&device) } else { Err(CLOSED.into()) }
     }
 
     fn release(&self) {
@@ -225,15 +225,19 @@ impl Handle {
 }
 
 impl Disk for Handle {
-    fn fault(&self, reason: &str) -> String {
-        fault(reason)
+    fn fault(&self, error: DiskError) -> DiskError {
+        fault(error)
     }
 
     fn write(&self, changes: Vec<Change>, done: Done) {
         self.queue(Write::Log(changes), done);
     }
 
-    fn read(&self, range: Range<u64>, mut batch: Batch) -> Later<'static, Result<Batch, String>> {
+    fn read(
+        &self,
+        range: Range<u64>,
+        mut batch: Batch,
+    ) -> Later<'static, Result<Batch, DiskError>> {
         Box::pin(ready(self.with(|device| {
             for (_, entry) in device.content.entries.range(range) {
                 if !batch.decode(entry)? {
@@ -244,13 +248,13 @@ impl Disk for Handle {
         })))
     }
 
-    fn save_snapshot(&self, snapshot: Snapshot) -> Later<'static, Result<(), String>> {
+    fn save_snapshot(&self, snapshot: Snapshot) -> Later<'static, Result<(), DiskError>> {
         let (done, saved) = oneshot::channel();
         self.queue(Write::Snapshot(snapshot), Box::new(|result| drop(done.send(result))));
-        Box::pin(async { saved.await.unwrap_or_else(|_| Err(CLOSED.to_owned())) })
+        Box::pin(async { saved.await.unwrap_or_else(|_| Err(CLOSED.into())) })
     }
 
-    fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, String>> {
+    fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, DiskError>> {
         Box::pin(ready(self.with(|device| Ok(device.content.snapshot.clone()))))
     }
 
@@ -271,8 +275,8 @@ impl Drop for Handle {
     }
 }
 
-fn fault(reason: &str) -> String {
-    format!("consensus.redb: {reason}")
+fn fault(error: impl Into<DiskError>) -> DiskError {
+    error.into().in_file("consensus.redb")
 }
 
 const FULL: &str = "the disk is full";

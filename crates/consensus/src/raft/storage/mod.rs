@@ -31,7 +31,7 @@ use std::time::Duration;
 
 use openraft::LogIdOptionExt;
 
-use self::disk::{Change, Disk, Opened, Opening, Slot};
+use self::disk::{Change, Disk, DiskError, Opened, Opening, Slot};
 #[cfg(all(feature = "disk", feature = "_trials"))]
 pub use self::file::trials;
 pub(crate) use self::log::Log;
@@ -75,7 +75,7 @@ impl Store {
         location: &Location,
         fresh: VoterId,
         tasks: &Tasks,
-    ) -> Result<Store, String> {
+    ) -> Result<Store, DiskError> {
         Store::start(location, Opening { fresh, anew: false }, tasks).await
     }
 
@@ -86,8 +86,8 @@ impl Store {
         tasks: &Tasks,
     ) -> Result<Store, String> {
         let reason = match Store::open_verified(location, fresh, tasks).await {
-            Err(reason) if disk::is_damage(&reason) => reason,
-            other => return other,
+            Err(error) if error.is_damage => error.to_string(),
+            other => return Ok(other?),
         };
         tracing::error!("{reason}: setting the files aside as *.old-{fresh}");
         let renewed = Store::start(location, Opening { fresh, anew: true }, tasks).await;
@@ -95,7 +95,7 @@ impl Store {
         let loss = Loss::Damaged { reason };
         if let Err(error) = store.disk.store(vec![Change::set(Slot::Loss, &loss)]).await {
             store.close().await;
-            return Err(error);
+            return Err(error.into());
         }
         store.loss = Some(loss);
         Ok(store)
@@ -108,7 +108,8 @@ impl Store {
 
     /// Looks at the files after each pause, and completes when they are gone or damaged.
     pub(crate) fn next_fault(&self, pause: Duration) -> Later<'static, String> {
-        self.disk.clone().next_fault(pause)
+        let fault = self.disk.clone().next_fault(pause);
+        Box::pin(async { fault.await.into() })
     }
 
     pub(crate) fn id(&self) -> VoterId {
@@ -131,7 +132,7 @@ impl Store {
         let founding = self.founding().ok_or("this voter belongs to no Raft log")?;
         let (applied, state) = self.last_snapshot(&founding).await?;
         if applied.last_log_id.next_index() < self.log.purged().next_index() {
-            return Err(self.gap());
+            return Err(self.gap().into());
         }
         // A crash came between the installation of a snapshot and the removal of the entries before
         // it. Openraft would keep them if their term is higher than that of the snapshot.
@@ -168,16 +169,16 @@ impl Store {
                 }
                 Some((last.map_or((0, 0), |last| (last.leader_id.term, last.index)), state))
             };
-            return self.disk.compute(replay).await;
+            return Ok(self.disk.compute(replay).await?);
         }
-        Err(self.gap())
+        Err(self.gap().into())
     }
 
     /// Begins anew with this id, after Raft has stopped. The old file stays under another name.
     pub(crate) async fn reset(self, fresh: VoterId) -> Result<Store, String> {
         let (location, tasks) = (self.location.clone(), self.tasks.clone());
         self.close().await;
-        Store::start(&location, Opening { fresh, anew: true }, &tasks).await
+        Ok(Store::start(&location, Opening { fresh, anew: true }, &tasks).await?)
     }
 
     /// Returns when the file is free and the disk thread has ended.
@@ -191,7 +192,7 @@ impl Store {
         location: &Location,
         fresh: VoterId,
         tasks: &Tasks,
-    ) -> Result<Store, String> {
+    ) -> Result<Store, DiskError> {
         let store = Store::open(location, fresh, tasks).await?;
         let covered = store.snapshots.load().await.map(|last| last?.meta.last_log_id);
         let error = match covered {
@@ -203,7 +204,11 @@ impl Store {
         Err(error)
     }
 
-    async fn start(location: &Location, opening: Opening, tasks: &Tasks) -> Result<Store, String> {
+    async fn start(
+        location: &Location,
+        opening: Opening,
+        tasks: &Tasks,
+    ) -> Result<Store, DiskError> {
         let (disk, opened): (Arc<dyn Disk>, Opened) = match *location {
             #[cfg(feature = "disk")]
             Location::Directory(ref directory) => file::open(directory, opening, tasks).await?,
@@ -222,15 +227,15 @@ impl Store {
         })
     }
 
-    async fn last_snapshot(&self, founding: &Founding) -> Result<(SnapshotMeta, State), String> {
+    async fn last_snapshot(&self, founding: &Founding) -> Result<(SnapshotMeta, State), DiskError> {
         match self.snapshots.load().await? {
             Some(last) => Ok((last.meta, self.snapshots.decode(last.snapshot).await?)),
             None => Ok((SnapshotMeta::default(), State::new(founding.base))),
         }
     }
 
-    fn gap(&self) -> String {
-        self.disk.fault(&disk::damaged("its snapshot is missing, or older than its first entry"))
+    fn gap(&self) -> DiskError {
+        self.disk.fault(disk::damaged("its snapshot is missing, or older than its first entry"))
     }
 }
 

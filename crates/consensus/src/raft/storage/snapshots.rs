@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::task::AbortHandle;
 
-use super::disk::Disk;
+use super::disk::{Disk, DiskError, failed};
 use crate::machine::locked;
 use crate::raft::Tasks;
 use crate::raft::format::{EntryId, Snapshot, SnapshotData};
@@ -32,7 +32,7 @@ impl Snapshots {
     }
 
     /// Returns when this snapshot or a newer one is durable.
-    pub(super) async fn save(&self, snapshot: Snapshot) -> Result<(), String> {
+    pub(super) async fn save(&self, snapshot: Snapshot) -> Result<(), DiskError> {
         // The disk may still hold entries that Raft has replaced and that contradict the snapshot.
         self.disk.store(Vec::new()).await?;
         let saved = {
@@ -48,7 +48,7 @@ impl Snapshots {
         saved.await
     }
 
-    pub(super) async fn load(self: &Arc<Self>) -> Result<Option<Snapshot>, String> {
+    pub(super) async fn load(self: &Arc<Self>) -> Result<Option<Snapshot>, DiskError> {
         let loaded = locked(&self.latest).loaded.clone();
         let loaded = match loaded {
             None => self.disk.load_snapshot().await?,
@@ -57,9 +57,9 @@ impl Snapshots {
         Ok(loaded.inspect(|snapshot| self.keep(snapshot)))
     }
 
-    pub(super) async fn decode(&self, data: SnapshotData) -> Result<State, String> {
+    pub(super) async fn decode(&self, data: SnapshotData) -> Result<State, DiskError> {
         let state = self.disk.compute(move || State::decode(data.bytes())).await?;
-        state.map_err(|error| self.disk.fault(&format!("cannot read a snapshot: {error}")))
+        state.map_err(|error| self.disk.fault(failed(format!("cannot read a snapshot: {error}"))))
     }
 
     fn keep(self: &Arc<Self>, snapshot: &Snapshot) {

@@ -8,19 +8,23 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::json;
+use tidings_proto::base::searched::ACLS_OFF;
 use tidings_server::acl::{Acl, AclError, Kind, Link, Put, Reading};
 use tidings_server::audit::without_secrets;
+use tidings_server::failure::ErrorCode;
 use tidings_settings::duration;
 use tokio::time::timeout;
 
 use super::changes::{Outline, between};
 use super::shapes::{Shaped, Stamped};
-use crate::server::audited::{Created, recording};
-use crate::server::blocking::{IndexKind, Wait};
-use crate::server::body::json_body;
-use crate::server::budget::Footprint;
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, chunks, json, staleness};
+use crate::server::message::body::json_body;
+use crate::server::message::chunks;
+use crate::server::message::query::Query;
+use crate::server::message::staleness;
+use crate::server::request::audited::{Created, recording};
+use crate::server::request::budget::Footprint;
+use crate::server::waiting::blocking::{IndexKind, Wait};
+use crate::server::{ApiError, App, Caller, json};
 
 /// An estimate of the memory that a listed record takes.
 const RECORD_BYTES: usize = 1024;
@@ -39,9 +43,8 @@ impl FromRequestParts<Arc<App>> for Call {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Call, ApiError> {
         let Some(acl) = app.acl().cloned() else {
-            // Clients recognise the words before the semicolon.
-            let why = "ACL support disabled; set acl_default_policy, see docs/operating/acl.md";
-            let text = format!("{}: {why}", without_secrets(parts.uri.path(), true));
+            let remedy = "set acl_default_policy, see docs/operating/acl.md";
+            let text = format!("{}: {ACLS_OFF}; {remedy}", without_secrets(parts.uri.path(), true));
             return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text));
         };
         let caller = Caller::from_request_parts(parts, app).await?;
@@ -107,7 +110,6 @@ impl Call {
     }
 
     pub(super) async fn prune(self) -> Result<Response, ApiError> {
-        self.query.allow_only(&["older_than"])?;
         let age = self.query.text("older_than").as_deref().and_then(duration::parse);
         let age =
             age.ok_or_else(|| ApiError::bad("older_than: expected a duration such as 30d"))?;
@@ -185,6 +187,11 @@ impl From<AclError> for ApiError {
             }
             AclError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
         };
-        ApiError::new(status, error.to_string())
+        let code = match error {
+            AclError::UnknownToken => Some(ErrorCode::UnknownToken),
+            AclError::Denied => Some(ErrorCode::Denied),
+            _ => None,
+        };
+        ApiError { code, ..ApiError::new(status, error.to_string()) }
     }
 }

@@ -8,7 +8,7 @@ use super::call::{Call, not_found};
 use super::changes::{Outline, between};
 use super::{bodies, shapes};
 use crate::server::ApiError;
-use crate::server::audited::{Created, recording};
+use crate::server::request::audited::{Created, recording};
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     call.read(Reading::List(Kind::Policy), || call.list(call.acl.policies(), shapes::listed_policy))

@@ -9,7 +9,7 @@ use super::call::Call;
 use super::changes::{Outline, between};
 use super::{bodies, shapes};
 use crate::server::ApiError;
-use crate::server::audited::recording;
+use crate::server::request::audited::recording;
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let is_selected = |role: &Role| call.selects("policy", &role.grants.policies);

@@ -13,7 +13,7 @@ use super::call::{Call, not_found};
 use super::changes::{Outline, between};
 use super::shapes::{self, HIDDEN};
 use crate::server::ApiError;
-use crate::server::audited::recording;
+use crate::server::request::audited::recording;
 
 pub(super) async fn list(call: Call) -> Result<Response, ApiError> {
     let (service, method) = (call.wanted("servicename"), call.wanted("authmethod"));

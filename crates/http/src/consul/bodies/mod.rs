@@ -11,6 +11,6 @@ pub enum Refusal {
     TooLarge(String),
     /// Only Consul has this.
     Unsupported(String),
-    /// Patroni recognises the beginning of this text.
+    /// Its text begins with words that Patroni searches.
     Ttl(String),
 }

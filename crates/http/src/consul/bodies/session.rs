@@ -6,6 +6,7 @@ use serde::de::{Error, IgnoredAny, MapAccess};
 use serde_json::Value;
 use tidings_consensus::limits::{TTL_MAX, TTL_MIN};
 use tidings_consensus::model::{Behavior, SessionSpec};
+use tidings_proto::base::searched::INVALID_TTL;
 use tidings_server::text::unmarked;
 use tidings_settings::duration;
 
@@ -130,7 +131,7 @@ fn ttl(text: &str) -> Result<Option<Duration>, Refusal> {
         Some(Duration::ZERO) => Ok(None),
         Some(ttl) if (TTL_MIN..=TTL_MAX).contains(&ttl) => Ok(Some(ttl)),
         _ => Err(Refusal::Ttl(format!(
-            "Invalid Session TTL '{}', must be between [{}={}]",
+            "{INVALID_TTL} '{}', must be between [{}={}]",
             short(text).escape_debug(),
             duration::show(TTL_MIN),
             duration::show(TTL_MAX)

@@ -13,7 +13,7 @@ use serde_json::Value;
 pub use self::fields::Element;
 use self::named::Named;
 use crate::server::ApiError;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::work::{self, Meter};
 
 const BYTES_MAX: usize = 4096;
@@ -107,6 +107,12 @@ impl Filter {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_none()
+    }
+
+    /// Whether there is a filter, and it needs no other fields than these, which spaces separate.
+    pub(super) fn needs_only(&self, fields: &str) -> bool {
+        let paths = || Vec::from_iter(fields.split_whitespace());
+        self.0.as_ref().is_some_and(|(_, named)| named.is_within(&paths()))
     }
 
     pub fn admits(&self, element: &impl Serialize) -> bool {

@@ -26,6 +26,15 @@ impl Named {
         }
     }
 
+    /// Whether each path begins with one of these, whose names are joined by dots.
+    pub(super) fn is_within(&self, paths: &[&str]) -> bool {
+        let is_covered = |(name, inner): (&String, &Named)| {
+            let rests = paths.iter().filter_map(|path| path.strip_prefix(name)?.strip_prefix('.'));
+            paths.contains(&&**name) || inner.is_within(&Vec::from_iter(rests))
+        };
+        !self.is_whole && !paths.is_empty() && self.fields.iter().all(is_covered)
+    }
+
     pub(super) fn of<T: Serialize + ?Sized>(&self, value: &T) -> Result<Value, Error> {
         if self.is_whole { value.serialize(Whole) } else { value.serialize(self) }
     }

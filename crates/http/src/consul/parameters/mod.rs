@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, Method, StatusCode};
 
 use self::routes::{ROUTES, Route};
 use crate::server::ApiError;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 
 /// A parameter for something that only Consul has.
 #[derive(Clone, Copy)]

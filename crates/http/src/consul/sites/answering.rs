@@ -22,8 +22,9 @@ use super::keeping;
 use super::message::{Answered, Forwarded};
 use super::target::Target;
 use crate::server::crossings::Outcome;
-use crate::server::pipeline::Pipeline;
-use crate::server::{ApiError, App, Caller, staleness};
+use crate::server::message::staleness;
+use crate::server::request::pipeline::Pipeline;
+use crate::server::{ApiError, App, Caller};
 
 pub(super) struct Host {
     pub(super) app: Arc<App>,
@@ -125,7 +126,7 @@ impl Host {
         let is_read = request.as_ref().is_ok_and(|request| request.method.is_safe());
         let has_crossed = matches!(origin, Origin::Pool(_));
         let busy = || {
-            self.app.crossings.busy_at.send_replace(Some(tokio::time::Instant::now()));
+            self.app.gateway_busy_at.send_replace(Some(tokio::time::Instant::now()));
             ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "a gateway is busy")
         };
         let response = async {

@@ -12,8 +12,8 @@ use super::forwarding::{Asked, failure};
 use super::target::Target;
 use crate::consul::lookup::{Endpoint, Lookup};
 use crate::server::ApiError;
-use crate::server::blocking::Wait;
-use crate::server::query::path_bytes;
+use crate::server::message::query::path_bytes;
+use crate::server::waiting::blocking::Wait;
 
 pub(super) async fn look_up(
     asked: Asked<'_>,

@@ -8,6 +8,7 @@ use axum::http::{Method, Request, StatusCode, Uri};
 use axum::response::Response;
 use serde_json::{Map, Value};
 use tidings::sites::{Call, Fault, SiteError};
+use tidings_proto::base::searched::NO_PATH;
 use tidings_server::acl::Resource;
 use tidings_server::config::sites::WanAccess;
 
@@ -15,9 +16,9 @@ use super::message::{Answered, Forwarded};
 use super::rights;
 use super::target::Target;
 use crate::consul::prepared;
+use crate::server::caches::indexes::Accepts;
 use crate::server::crossings::Outcome;
-use crate::server::indexes::Accepts;
-use crate::server::query::{Query, cleaned, moved};
+use crate::server::message::query::{Query, cleaned, moved};
 use crate::server::{ApiError, App, Caller, body_within};
 
 /// A request for another site.
@@ -53,7 +54,6 @@ pub(in crate::consul) async fn change_catalog(
     })
 }
 
-/// Clients of Consul recognise an outage by its first words.
 pub(in crate::consul) fn failure(caller: &Caller, error: SiteError) -> ApiError {
     let SiteError { site, fault, reason } = &error;
     match fault {
@@ -64,7 +64,7 @@ pub(in crate::consul) fn failure(caller: &Caller, error: SiteError) -> ApiError 
             // The reason names gateways and their addresses.
             let is_shown = caller.sees_all(Resource::Node);
             let reason = if is_shown { reason } else { "`tidings sites` says why" };
-            ApiError::internal(format!("No path to datacenter {site:?}: {reason}"))
+            ApiError::internal(format!("{NO_PATH} {site:?}: {reason}"))
         }
     }
 }

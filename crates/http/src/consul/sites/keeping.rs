@@ -20,9 +20,9 @@ use super::copies::add_age;
 use super::message::{Answered, Forwarded};
 use super::rights::key_of;
 use crate::kv;
-use crate::server::blocking::Wait;
-use crate::server::indexes::{Accepts, Position};
-use crate::server::query::Query;
+use crate::server::caches::indexes::{Accepts, Position};
+use crate::server::message::query::Query;
+use crate::server::waiting::blocking::Wait;
 use crate::server::{ApiError, App};
 
 /// Each key with its entry as JSON.

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, he
 use axum::response::Response;
 use tidings_proto::wire::codec::{DecodeError, Decoded, Reader, put_bytes, put_u16, put_varint};
 
-use crate::server::indexes::Accepts;
+use crate::server::caches::indexes::Accepts;
 
 #[derive(Debug, PartialEq)]
 pub(super) struct Forwarded {

@@ -26,8 +26,9 @@ pub(crate) use self::answering::serve;
 pub(super) use self::forwarding::{change_catalog, failure};
 pub use self::message::trial;
 use self::target::Target;
-use crate::server::query::Query;
-use crate::server::{ApiError, App, Caller, Claim, Routes, guard};
+use crate::server::message::query::Query;
+use crate::server::request::guard;
+use crate::server::{ApiError, App, Caller, Claim, Routes};
 
 /// Answers the requests for which [`leads_abroad`].
 pub(crate) fn routes() -> Routes {

@@ -9,8 +9,8 @@ use tidings_server::api::kv::Key as KeyName;
 use tidings_server::journal::EventFilter;
 
 use super::target::Target;
-use crate::server::keys::Scope;
-use crate::server::query::{Query, path_bytes};
+use crate::server::caches::keys::Scope;
+use crate::server::message::query::{Query, path_bytes};
 use crate::server::{ApiError, Caller};
 
 /// All that needs no body. `caller` has its rights in the other site.

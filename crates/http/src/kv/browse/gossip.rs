@@ -1,6 +1,5 @@
 //! Browses the keys on gossip, in the copy of the HTTP thread.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use tidings::kv::EntryView;
@@ -9,8 +8,8 @@ use super::is_under;
 use super::walk::{Asked, Row, Source, Stretch, preview};
 use crate::kv::render::readable;
 use crate::server::Caller;
-use crate::server::keys::Keys;
-use crate::server::page::Page;
+use crate::server::caches::keys::Keys;
+use crate::server::message::page::Page;
 
 /// Other requests get their turn after this many keys.
 const STEP_KEYS: usize = 8192;
@@ -28,14 +27,9 @@ pub(super) struct Gossiped<'a> {
 
 impl Source for Gossiped<'_> {
     const NAME: &'static str = "gossip";
-    type Error = Infallible;
+    type Error = !;
 
-    async fn step(
-        &mut self,
-        asked: &Asked,
-        from: &Arc<[u8]>,
-        limit: usize,
-    ) -> Result<Stretch, Infallible> {
+    async fn step(&mut self, asked: &Asked, from: &Arc<[u8]>, limit: usize) -> Result<Stretch, !> {
         let (table, depth) = (self.keys.now(), asked.prefix.len());
         let mut found = Stretch { rows: Vec::new(), next: None, version: table.names_version() };
         let (mut rest, mut examined) = (table.range(&asked.keyspace, from), 0);
@@ -64,7 +58,7 @@ impl Source for Gossiped<'_> {
         Ok(found)
     }
 
-    async fn fetch(&mut self, asked: &Asked, keys: &[Arc<[u8]>]) -> Result<Stretch, Infallible> {
+    async fn fetch(&mut self, asked: &Asked, keys: &[Arc<[u8]>]) -> Result<Stretch, !> {
         let table = self.keys.now();
         let entry = |key| table.range(&asked.keyspace, key).next().filter(|it| **it.0 == *key);
         let visible = keys.iter().map(|key| &**key).filter(|key| !is_under(self.hidden, key));

@@ -13,18 +13,22 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
+use tidings_proto::base::policy::is_reserved;
 use tidings_proto::limits::KEY_BYTES_MAX;
+use tidings_proto::state::flag;
+use tidings_server::acl::Resource;
 use tidings_server::api::browse::{Browsed, Item};
 
 use self::walk::{Asked, Row, Searches, Stretch, walk};
-use crate::server::keys::Scope;
-use crate::server::page::Page;
-use crate::server::query::Query;
+use crate::server::caches::keys::Scope;
+use crate::server::message::page::Page;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Caller, Claim, Need, Routes, json};
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .get("/v1/tidings/browse/{keyspace}", Need::AnyRight, Claim::Replica, browse)
+        .taking("prefix search after limit")
         .sharing(Arc::new(Searches::new()))
 }
 
@@ -42,8 +46,9 @@ async fn browse(
     let narrow = (!caller.noting(caller.sees_whole(scope))).then_some(&caller);
     // The remembered searches have the keys of all callers.
     let searches = if narrow.is_some() { Arc::new(Searches::new()) } else { searches };
-    app.node
-        .query(move |view, _| view.may_read(&keyspace))
+    let is_signed = app
+        .node
+        .query(move |view, _| view.may_read(&keyspace).map(|()| view.is_signed(&keyspace)))
         .await?
         .map_err(tidings::Error::Refused)?;
     let strong = strong_prefixes(&app, &asked.keyspace);
@@ -63,7 +68,16 @@ async fn browse(
     if rows.is_empty() && next.is_some() {
         warnings.push("the search has not reached the last key: go to the next page".to_owned());
     }
+    let is_open = !is_signed && !is_reserved(scope.keyspace) && scope.keyspace != flag::KEYSPACE;
+    let may_write = is_open && caller.write_keys(Scope::one(scope.keyspace, scope.key)).is_ok();
     let browsed = Browsed {
+        may_write,
+        may_write_below: match scope.keyspace {
+            super::CONSUL_KEYSPACE => {
+                is_open && caller.rights().may_write_below(Resource::Key, scope.key)
+            }
+            _ => may_write,
+        },
         items: rows.into_iter().map(|row| item(row, &strong)).collect(),
         next: next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key)),
         warning: (!warnings.is_empty()).then(|| warnings.join("; ")),

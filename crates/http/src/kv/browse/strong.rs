@@ -9,7 +9,7 @@ use tidings_server::acl::Resource;
 use tokio::time::Instant;
 
 use super::walk::{Asked, Row, Searches, Source, Stretch, preview, walk};
-use crate::server::hurried::Hurried;
+use crate::server::waiting::hurried::Hurried;
 use crate::server::{App, Caller};
 
 /// After this time, a search leaves the remaining keys to the next page.

@@ -1,7 +1,6 @@
 //! Tests the reuse of searches, the merging of sources, and previews.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use super::merged;
@@ -39,21 +38,16 @@ impl Slow {
 
 impl Source for Slow {
     const NAME: &'static str = "slow";
-    type Error = Infallible;
+    type Error = !;
 
-    async fn step(
-        &mut self,
-        it: &Asked,
-        from: &Arc<[u8]>,
-        _: usize,
-    ) -> Result<Stretch, Infallible> {
+    async fn step(&mut self, it: &Asked, from: &Arc<[u8]>, _: usize) -> Result<Stretch, !> {
         self.steps += 1;
         let mut rest = self.keys.iter().filter(|key| *key >= from);
         let found = rest.next().filter(|key| key.ends_with(it.search.as_bytes()));
         Ok(Stretch { next: rest.next().cloned(), ..self.stretch(found.into_iter()) })
     }
 
-    async fn fetch(&mut self, _: &Asked, keys: &[Arc<[u8]>]) -> Result<Stretch, Infallible> {
+    async fn fetch(&mut self, _: &Asked, keys: &[Arc<[u8]>]) -> Result<Stretch, !> {
         Ok(self.stretch(keys.iter().filter(|key| self.keys.contains(*key))))
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::server::kept::Kept;
+use crate::server::caches::kept::Kept;
 
 /// While keys come and go, a search is repeated after this time for each of its steps.
 const REUSE_PER_STEP: Duration = Duration::from_millis(800);

@@ -8,9 +8,9 @@ use tidings::services::Instance;
 use tidings::{Members, NodeId, Owners};
 use tidings_server::api::services as api;
 use tidings_server::checks::external::{is_probe, status_of};
+use tidings_server::health::reports::{Outcome, Source};
 
 use crate::native::redaction;
-use crate::native::reports::{Outcome, Source};
 use crate::server::{App, Caller};
 
 const HOW_TO_RUN: &str = "nobody runs it, so it keeps its registered status: to have it run, give \

@@ -1,7 +1,5 @@
 //! `/v1/tidings/ring`: who owns the keys of the store, and changes of that.
 
-pub(super) mod health;
-mod nodes;
 mod status;
 
 use std::sync::Arc;
@@ -12,27 +10,32 @@ use axum::response::Response;
 use tidings::store::{Change, Error, Fate, Plan, RingError, Warning};
 use tidings_server::acl::Resource::Operator;
 use tidings_server::api::ring as api;
+use tidings_server::health::nodes::{Nodes, STORELESS_REMEDY};
 use tidings_server::text;
 use tidings_store::ring::{Layout, Ring, Step};
 use tidings_store::slot::{Partition, slot_of};
 
-use self::nodes::{Nodes, STORELESS_REMEDY};
 use super::consensus::switch;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, Claim, Need, Routes, json};
 
-pub(super) use self::status::{summary, survey};
+pub(super) use self::status::summary;
 
 const OWNERS: &str = "/v1/tidings/ring/owners/";
 
 pub(super) fn routes() -> Routes {
+    const CHANGE: &str = "remove copies force databases";
     Routes::new()
         .get("/v1/tidings/ring", Need::Read(Operator), Claim::Replica, status::status)
         .sharing(status::Recent::default())
         .get("/v1/tidings/ring/plan", Need::Read(Operator), Claim::Replica, plan)
+        .taking(CHANGE)
         .put("/v1/tidings/ring/commit", Need::Write(Operator), Claim::Spreads, commit)
+        .taking(CHANGE)
         .get(OWNERS, Need::Read(Operator), Claim::Replica, owners)
-        .get("/v1/tidings/ring/owners/{*key}", Need::Read(Operator), Claim::Replica, owners)
+        .taking("key db")
+        .quick_get("/v1/tidings/ring/owners/{*key}", Need::Read(Operator), Claim::Replica, owners)
+        .taking("key db")
 }
 
 async fn plan(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
@@ -84,8 +87,6 @@ fn current(app: &App) -> Result<Arc<Ring>, ApiError> {
 }
 
 fn change(query: &Query) -> Result<Change, ApiError> {
-    // A misspelt `remove` would commit another change than was meant.
-    query.allow_only(&["remove", "copies", "force", "databases"])?;
     let change = query.all("remove").fold(Change::new(), Change::remove);
     let mut change = change.force(switch(query, "force")?);
     if query.text("databases").is_some() {
@@ -132,8 +133,6 @@ fn shape(plan: &Plan, committed: Option<u64>, nodes: &Nodes) -> api::Plan {
         copies: plan.copies,
         moves: plan.moves,
         databases: plan.has_databases,
-        ordering: true,
-        linearizable: true,
         members: members.collect(),
         warnings: storeless.chain(warnings).collect(),
     }

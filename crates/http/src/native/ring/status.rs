@@ -7,20 +7,20 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::Response;
-use tidings_proto::base::shell::word;
 use tidings_server::api::consensus::Absence;
 use tidings_server::api::ring as api;
 use tidings_server::api::status::Store as Summary;
-use tidings_store::io::{Command, Condition, Refusal, Reply, Report, Survey};
-use tidings_store::outlook::Impasse;
+use tidings_server::health::log;
+use tidings_server::health::nodes::{Nodes, STORELESS_REMEDY, Silence};
+use tidings_server::health::ring::{missing_copies, remedy, survey, trouble};
+use tidings_store::io::{Refusal, Report, Survey};
 use tidings_store::ring::{Change, Layout, Member, Ring, Step, StoreId};
 use tidings_store::slot::{PARTITIONS, Partition};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::nodes::{Nodes, STORELESS_REMEDY, Silence};
 use crate::native::{consensus, store};
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, json};
 
 /// How long an answer is reused. Each new one asks all members.
@@ -52,7 +52,7 @@ pub(in crate::native) fn summary(app: &App) -> Option<Summary> {
     let names = BTreeSet::from_iter(ring.members().map(|member| &*member.name));
     let nodes = app.node.members();
     let alive = BTreeSet::from_iter(nodes.healthy().map(|node| &*node.name));
-    let condition = app.node.store().report().and_then(|report| report.condition.0);
+    let condition = app.node.store().report().map(|report| report.condition);
     let condition = condition.filter(|_| app.about.offers_store);
     Some(Summary {
         disk_bytes: condition.as_ref().map(|it| it.room.disk_bytes),
@@ -67,36 +67,8 @@ pub(in crate::native) fn summary(app: &App) -> Option<Summary> {
     })
 }
 
-pub(super) fn trouble(condition: &Condition) -> Option<&'static str> {
-    let all = [
-        (condition.has_disk_failed, "cannot use its disk"),
-        (condition.is_stranger, "has lost its store"),
-        (!condition.damaged.is_empty(), "is corrupt"),
-        (!condition.lacking.is_empty(), "may have lost writes"),
-        (condition.room.is_low, "refuses additions"),
-    ];
-    all.into_iter().find_map(|(holds, text)| holds.then_some(text))
-}
-
-pub(in crate::native) async fn survey(app: &App) -> Result<Survey, ApiError> {
-    let reply = app.node.store().send(Command::Survey).await.map_err(store::refusal)?;
-    let Reply::Survey(survey) = reply else { unreachable!("a survey has its own reply") };
-    Ok(survey)
-}
-
-/// The partitions with an owner that does not answer or count.
-pub(super) fn missing_copies(survey: &Survey) -> usize {
-    let silent = survey.members.iter().filter(|(_, report)| report.is_err());
-    let silent = BTreeSet::from_iter(silent.map(|(member, _)| member.id));
-    let is_short = |&partition: &Partition| {
-        let mut owners = survey.ring.read_layout().owners(partition);
-        owners.any(|it| silent.contains(&it.id) || survey.lacks(it.id, partition))
-    };
-    Partition::all().filter(is_short).count()
-}
-
 async fn ask(app: &App) -> Result<api::Status, ApiError> {
-    let survey = survey(app).await?;
+    let survey = survey(&app.node).await.map_err(store::refusal)?;
     let mut status = shape(&survey, &Nodes::of(app).await?);
     for member in &mut status.members {
         if member.absence == Some(Absence::Silent) {
@@ -104,7 +76,7 @@ async fn ask(app: &App) -> Result<api::Status, ApiError> {
         }
     }
 
-    if status.step.is_some() && consensus::summary(app).is_some_and(|log| !log.has_quorum()) {
+    if status.step.is_some() && log::summary(app).is_some_and(|log| !log.has_quorum()) {
         let text = "the change waits for a quorum of the Raft log: see `tidings consensus status`";
         status.warnings.push(text.to_owned());
     }
@@ -138,7 +110,6 @@ fn shape(survey: &Survey, nodes: &Nodes) -> api::Status {
         copies_wanted: ring.layout.copies_wanted(),
         partitions: PARTITIONS,
         databases: ring.has_databases(),
-        ordering: true,
         linearizable: ring.is_linearizable(),
         step: ring.step().map(step_name),
         progress: ring.step().map(|_| progress(ring.epoch, &members)),
@@ -155,63 +126,6 @@ fn fullness(member: &api::Member) -> Option<String> {
     let remedy = "delete keys, enlarge the disk, or add a member";
     let is_full = member.report.as_ref()?.full;
     is_full.then(|| format!("{} {}: {remedy}", member.name, Refusal::Full))
-}
-
-/// What ends the wait of members that cannot repair their partitions.
-pub(super) fn remedy(survey: &Survey, nodes: &Nodes) -> Option<String> {
-    let Impasse { partitions, silent, damaged } = survey.impasse();
-    let names = |all: &[&Member]| Vec::from_iter(all.iter().map(|it| word(&it.name))).join(", ");
-    // A commit replaces a wiped member by itself.
-    let is_wiped =
-        |it: &Member| nodes.offers.iter().any(|new| new.name == it.name && new.id != it.id);
-    let absent: Vec<_> = silent.iter().copied().filter(|it| !is_wiped(it)).collect();
-    let removals: String =
-        absent.iter().map(|it| format!(" --remove {}", word(&it.name))).collect();
-    let way_out = match (&absent[..], &damaged[..]) {
-        _ if partitions == 0 => return remedy_for_wiped(survey, is_wiped),
-        ([], []) => format!(
-            "`tidings ring commit --force` gives up the writes that only {} had",
-            names(&silent)
-        ),
-        ([], _) => {
-            format!("`tidings ring commit --force` merges what is readable on {}", names(&damaged))
-        }
-        _ => format!(
-            "start {}, or give up the writes that are only there with \
-             `tidings ring commit{removals} --force`",
-            names(&absent)
-        ),
-    };
-    Some(format!("{partitions} partitions have too few whole owners to be repaired: {way_out}"))
-}
-
-/// A plain commit replaces wiped members only while the others have every write.
-fn remedy_for_wiped(survey: &Survey, is_wiped: impl Fn(&Member) -> bool) -> Option<String> {
-    let layout = survey.ring.read_layout();
-    let is_awaited = |member: &&Member| is_wiped(member) && !survey.ring.has_abandoned(member.id);
-    let wiped = Vec::from_iter(layout.members().iter().filter(is_awaited));
-    let names = Vec::from_iter(wiped.iter().map(|member| word(&member.name))).join(", ");
-
-    let is_short = |&partition: &Partition| {
-        let whole = layout.owners(partition).filter(|owner| !wiped.contains(owner));
-        whole.count() < layout.cover()
-    };
-    let partitions = Partition::all().filter(is_short).count();
-
-    // A commit needs the Raft log, and only voters and members of the store watch that.
-    let restore = match wiped.len() == layout.members().len() {
-        true => {
-            ". But if the store works at other agents, this one has missed a restore: only restart \
-             it. If the Raft log is lost too, run `tidings restore FOLDER` with a backup instead"
-        }
-        false => "",
-    };
-    (partitions > 0).then(|| {
-        format!(
-            "{partitions} partitions have too few whole owners to be repaired: `tidings ring \
-             commit --force` gives up the writes that only {names} had{restore}"
-        )
-    })
 }
 
 fn member(
@@ -245,7 +159,7 @@ fn member(
 }
 
 fn shape_report(report: &Report) -> api::Report {
-    let condition = report.condition.0.as_ref();
+    let condition = &report.condition;
     api::Report {
         epoch: report.epoch,
         ready: report.is_loaded && report.is_warm,
@@ -255,12 +169,12 @@ fn shape_report(report: &Report) -> api::Report {
         strays: report.strays,
         hints: report.hints,
         bytes: report.bytes,
-        disk_bytes: condition.map(|it| it.room.disk_bytes),
-        free_bytes: condition.map(|it| it.room.free_bytes),
-        full: condition.is_some_and(|it| it.room.is_low),
-        lacking: condition.map_or(0, |it| it.lacking.len()),
-        damaged: condition.is_some_and(|it| !it.damaged.is_empty()),
-        rebuilt_percent: condition.and_then(|condition| condition.rebuilt_percent.0?),
+        disk_bytes: Some(condition.room.disk_bytes),
+        free_bytes: Some(condition.room.free_bytes),
+        full: condition.room.is_low,
+        lacking: condition.lacking.len(),
+        damaged: !condition.damaged.is_empty(),
+        rebuilt_percent: condition.rebuilt_percent,
     }
 }
 
@@ -322,6 +236,7 @@ fn step_name(step: Step) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tidings_store::io::Condition;
     use tidings_store::ring::plan;
 
     use super::*;
@@ -415,7 +330,7 @@ mod tests {
                     damaged: of(damaged),
                     ..Condition::default()
                 };
-                let report = Report { condition: condition.into(), ..Report::default() };
+                let report = Report { condition, ..Report::default() };
                 if silent.contains(&*member.name) { Err(Refusal::Silent) } else { Ok(report) }
             };
             let ring = Arc::new(first("abc"));

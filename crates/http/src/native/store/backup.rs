@@ -21,7 +21,7 @@ use tidings_store::record::Value;
 use tidings_store::slot::Position;
 
 use super::{refusal, require_databases, ring, start_of_part, store, switch};
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, body_within, json};
 
 /// A part ends with the first page after this many bytes, or after this time.
@@ -36,7 +36,6 @@ const INTERRUPTED: &str =
     "it has changed or expired during its restore, and may hold only a part of the saved value";
 
 pub(super) async fn save(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    query.allow_only(&["from"])?;
     let (mut from, store) = (start_of_part(&query, &format!("the header {NEXT}"))?, store(&app)?);
     let ring = ring(&app)?;
     let mut part = Writer::new(Vec::new()).map_err(ApiError::internal)?;
@@ -82,7 +81,6 @@ pub(super) async fn restore(
     // Only one such body is in memory at a time.
     let _turn = app.restoring.lock().await;
     let file = body_within(body, UPLOAD_BYTES_MAX, "part of a backup").await?;
-    query.allow_only(&["keep", "relative"])?;
     let keeps = switch(&query, "keep")?;
     let origin = if switch(&query, "relative")? { Origin::Arrival(arrived) } else { Origin::Unix };
     let damaged = |error: std::io::Error| ApiError::bad(format!("body: {error}"));

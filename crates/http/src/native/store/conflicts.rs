@@ -18,14 +18,13 @@ use tidings_store::ring::Ring;
 use tidings_store::slot::Position;
 
 use super::{database, refusal, ring, start_of_part, store};
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 use crate::server::{ApiError, App, json};
 
 /// So many bytes of a value are shown.
 const START_BYTES: usize = 256;
 
 pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    query.allow_only(&["from", "key", "db"])?;
     let ring = ring(&app)?;
     let (conflicts, next) = find(&store(&app)?, &ring, &query).await?;
     let conflicts = conflicts.iter().map(|it| shown(it, &ring)).collect();
@@ -34,7 +33,6 @@ pub(super) async fn list(State(app): State<Arc<App>>, query: Query) -> Result<Re
 
 /// Answers with the conflicts that it has ended.
 pub(super) async fn end(State(app): State<Arc<App>>, query: Query) -> Result<Response, ApiError> {
-    query.allow_only(&["from", "key", "db", "keep"])?;
     let restores = match query.text("keep").unwrap_or_default().as_str() {
         "acknowledged" => true,
         "present" => false,

@@ -7,7 +7,7 @@ use tidings_store::io::{Copies, Level};
 use tidings_store::ring::Ring;
 
 use crate::server::ApiError;
-use crate::server::query::Query;
+use crate::server::message::query::Query;
 
 pub(super) fn parse(query: &Query) -> Result<Level, ApiError> {
     let owners = |name: &str| {

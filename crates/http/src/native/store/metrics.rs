@@ -40,35 +40,43 @@ fn counters(stats: Stats) -> [(&'static str, &'static str, u64); 15] {
         ("ordered", "Requests of this agent that the owners had to order.", stats.ordered),
         ("ordered_resends", "Ordered requests that were sent again.", stats.ordered_resends),
         ("ballots", "Attempts of this agent to lead a partition.", stats.ballots),
-        ("batches", "Batches of ordered requests that it has decided.", stats.batches),
+        ("batches", "Batches of ordered requests that this agent has decided.", stats.batches),
     ]
 }
 
 fn gauges(report: &Report) -> [(&'static str, &'static str, u64); 13] {
     let Condition { room, has_disk_failed, lacking, damaged, is_stranger, .. } =
-        report.condition.0.clone().unwrap_or_default();
+        report.condition.clone();
     let is_ready = report.is_loaded
         && report.is_warm
         && !has_disk_failed
         && lacking.is_empty()
         && !is_stranger;
     [
-        ("ready", "1 while it has compared its disk, and counts in all quorums.", is_ready.into()),
+        (
+            "ready",
+            "1 while this member has compared its disk, and counts in all quorums.",
+            is_ready.into(),
+        ),
         ("keys", "Keys in the partitions that this agent owns.", report.keys),
-        ("tombstones", "Deleted keys that it still remembers.", report.tombstones),
-        ("bytes", "Size of its keys and records, before compression.", report.bytes),
-        ("hints", "Keys that it remembers for owners that missed a write.", report.hints as u64),
-        ("strays", "Records that it holds for their owners.", report.strays),
-        ("partitions_to_copy", "Partitions that it still has to copy.", report.to_copy as u64),
+        ("tombstones", "Deleted keys that this member still remembers.", report.tombstones),
+        ("bytes", "Size of this member's keys and records, before compression.", report.bytes),
+        ("hints", "Keys remembered for owners that missed a write.", report.hints as u64),
+        ("strays", "Records that this member holds for their owners.", report.strays),
+        ("partitions_to_copy", "Partitions that this member has to copy.", report.to_copy as u64),
         (
             "partitions_lacking",
-            "Partitions in whose quorums it does not count.",
+            "Partitions in whose quorums this member does not count.",
             lacking.len() as u64,
         ),
-        ("damaged", "1 until it has repaired corrupt files.", (!damaged.is_empty()).into()),
-        ("disk_failed", "1 while it cannot open or write its files.", has_disk_failed.into()),
-        ("full", "1 while it refuses additions.", room.is_low.into()),
-        ("disk_bytes", "Size of its files.", room.disk_bytes),
-        ("free_bytes", "What is left on their file system.", room.free_bytes),
+        ("damaged", "1 until corrupt files are repaired.", (!damaged.is_empty()).into()),
+        (
+            "disk_failed",
+            "1 while the store's files cannot be opened or written.",
+            has_disk_failed.into(),
+        ),
+        ("full", "1 while this member refuses additions.", room.is_low.into()),
+        ("disk_bytes", "Size of the store's files.", room.disk_bytes),
+        ("free_bytes", "Free space on the store's file system.", room.free_bytes),
     ]
 }

@@ -20,6 +20,7 @@ use serde_json::Map;
 use tidings::store::{Error, Store};
 use tidings_server::acl::Resource;
 use tidings_server::api::store::{KIND, TTL_MS};
+use tidings_server::failure::ErrorCode;
 use tidings_server::text;
 use tidings_settings::duration;
 use tidings_store::Bytes;
@@ -32,7 +33,7 @@ use tidings_store::slot::Position;
 
 use self::conditions::Condition;
 use super::consensus::switch;
-use crate::server::query::{Query, path_bytes};
+use crate::server::message::query::{Query, path_bytes};
 use crate::server::{ApiError, App, Caller, Claim, Need, Routes, body_within, json, work};
 
 pub(super) use self::metrics::metrics;
@@ -43,14 +44,22 @@ pub(super) fn routes() -> Routes {
     let keys = [PATH, "/v1/tidings/store/{*key}"].iter().fold(Routes::new(), |routes, path| {
         routes
             .quick_get(path, Need::ByName, Claim::Relayed, read)
+            .taking("r w quorum key db base64 etag")
             .put(path, Need::ByName, Claim::Relayed, write)
+            .taking("r w quorum key db ttl")
             .patch(path, Need::ByName, Claim::Relayed, update)
+            .taking("r w quorum key db")
             .delete(path, Need::ByName, Claim::Relayed, delete)
+            .taking("r w quorum key db")
     });
     keys.get("/v1/tidings/store-backup", Need::Backup, Claim::Relayed, backup::save)
+        .taking("from")
         .put("/v1/tidings/store-backup", Need::Restore, Claim::Relayed, backup::restore)
+        .taking("keep relative")
         .get("/v1/tidings/store-conflicts", Need::Backup, Claim::Relayed, conflicts::list)
+        .taking("from key db")
         .put("/v1/tidings/store-conflicts", Need::Restore, Claim::Relayed, conflicts::end)
+        .taking("from key db keep")
 }
 
 /// Starts nothing while there is no ring.
@@ -105,7 +114,8 @@ pub(super) fn refusal(error: io::Error) -> ApiError {
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     let retry_after = (error == Error::Busy).then_some(Duration::from_secs(1));
-    ApiError { retry_after, ..ApiError::new(status, text) }
+    let code = matches!(error, Error::Forbidden(_)).then_some(ErrorCode::Denied);
+    ApiError { retry_after, code, ..ApiError::new(status, text) }
 }
 
 async fn read(
@@ -117,8 +127,7 @@ async fn read(
     let in_base64 = switch(&query, "base64")?;
     let condition = switch(&query, "etag")?.then_some(Condition::Always);
     let whole = Operation::Select(Selection::Whole);
-    let (done, mut headers) =
-        run(&app, &caller, &uri, &query, &["base64", "etag"], whole, condition).await?;
+    let (done, mut headers) = run(&app, &caller, &uri, &query, whole, condition).await?;
     let Some(Entry { value, left_ms, .. }) = done.entry else {
         return Ok((StatusCode::NOT_FOUND, headers).into_response());
     };
@@ -146,8 +155,7 @@ async fn write(
     let value = Value::Bytes(body_within(body, STRING_BYTES_MAX, "value").await?[..].into());
     let lifetime = query.text("ttl").map_or(Ok(Lifetime::Unlimited), |it| lifetime("ttl", &it))?;
     let set = Operation::Set { value, lifetime };
-    let (_, headers) =
-        run(&app, &caller, &uri, &query, &["ttl"], set, Condition::of(&given)?).await?;
+    let (_, headers) = run(&app, &caller, &uri, &query, set, Condition::of(&given)?).await?;
     Ok((headers, json(&true, false)?).into_response())
 }
 
@@ -161,7 +169,7 @@ async fn update(
 ) -> Result<Response, ApiError> {
     let operation = patch::parse(&body_within(body, VALUE_BYTES_MAX, "operation").await?)?;
     let (done, headers) =
-        run(&app, &caller, &uri, &query, &[], operation, Condition::of(&given)?).await?;
+        run(&app, &caller, &uri, &query, operation, Condition::of(&given)?).await?;
     Ok((headers, json(&done.number, false)?).into_response())
 }
 
@@ -173,7 +181,7 @@ async fn delete(
     given: HeaderMap,
 ) -> Result<Response, ApiError> {
     let (done, headers) =
-        run(&app, &caller, &uri, &query, &[], Operation::Delete, Condition::of(&given)?).await?;
+        run(&app, &caller, &uri, &query, Operation::Delete, Condition::of(&given)?).await?;
     Ok((headers, json(&(done.number > 0), false)?).into_response())
 }
 
@@ -183,11 +191,9 @@ async fn run(
     caller: &Caller,
     uri: &Uri,
     query: &Query,
-    own: &[&str],
     operation: Operation,
     condition: Option<Condition>,
 ) -> Result<(Done, HeaderMap), ApiError> {
-    query.allow_only(&[&["r", "w", "quorum", "key", "db"], own].concat())?;
     let (key, level) = (Bytes::from(key(uri, PATH, query)?), level::parse(query)?);
     let writes = operation.writes();
     match writes {

@@ -8,7 +8,7 @@ use tidings_server::config::tokens::Token;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::server::in_use::InUse;
+use crate::server::caches::in_use::InUse;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct ClientId {

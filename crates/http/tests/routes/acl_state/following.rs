@@ -146,12 +146,10 @@ fn a_file_of_tokens_keeps_guarding_an_agent_that_follows_allow() {
 }
 
 #[test]
-fn administrators_of_release_0_8_are_followed() {
+fn administrators_of_release_0_9_are_followed() {
     let b = Agent::start("b", &[]);
-    for (tag, policy) in
-        [(Some("deny require"), "deny"), (Some("allow off"), "allow"), (None, "off")]
-    {
-        let _a = announcer(&b, "a", "0.8.0", tag);
+    for (tag, policy) in [("deny require", "deny"), ("allow off", "allow")] {
+        let _a = announcer(&b, "a", "0.9.0", Some(tag));
         await_policy(&b, policy);
         b.network().crash("a");
         sleep(Duration::from_secs(60));

@@ -62,7 +62,7 @@ impl Route {
 
     /// The parameter with which a client asks for more than this agent's own copy.
     fn demand(&self) -> &'static str {
-        if self.method == "GET" { "?consistent" } else { "?receipt=all" }
+        if self.is_in("GET *, POST /ofrep/*") { "?consistent" } else { "?receipt=all" }
     }
 }
 
@@ -144,7 +144,10 @@ fn an_isolated_agent_calls_nothing_current_on_any_route() {
             return expect(answer, is_refused_as_isolated);
         }
         expect(answer, is_let_in)?;
-        expect(route.ask(agent, route.demand()), is_refused_as_isolated)?;
+        expect(route.ask(agent, route.demand()), |status, text| {
+            is_refused_as_isolated(status, text)
+                || text.starts_with("unknown parameter \"receipt\"")
+        })?;
         if route.method == "GET" { states_its_age(route, agent) } else { Ok(()) }
     });
 }
@@ -157,4 +160,26 @@ fn states_its_age(route: &Route, agent: &Agent) -> Result<(), String> {
         200 | 404 if !is_marked => Err(format!("an age of {age_ms} ms")),
         _ => Ok(()),
     }
+}
+
+#[test]
+fn a_route_refuses_what_only_its_neighbours_take() {
+    let agent = Agent::start("a", &[]);
+    for path in ["services/web?index=1", "consensus/locks?offset=1", "kv/kv/k?hash=1"] {
+        assert_eq!(agent.get(&format!("/v1/tidings/{path}")).status, 400, "{path}");
+    }
+    let add = br#"{"do":"add","with":1}"#;
+    assert_eq!(agent.request("PATCH", "/v1/tidings/kv/kv/n?flags=1", add).status, 400);
+}
+
+#[test]
+fn no_native_route_ignores_a_parameter() {
+    walk(three, |route, agent| match route.is_in("* /v1/tidings/*, GET /readyz") {
+        true => expect(route.ask(agent, "?pretty&recursive=1"), |status, text| {
+            status == 400
+                && text.starts_with("unknown parameter \"recursive\": expected ")
+                && text.ends_with("pretty, token")
+        }),
+        false => Ok(()),
+    });
 }

@@ -203,3 +203,34 @@ fn the_size_of_the_keys_needs_the_right_to_all_of_them() {
         assert_eq!(get("/v1/tidings/status")["usage"]["kv"].is_object(), is_shown);
     }
 }
+
+#[test]
+fn a_page_of_keys_and_the_overview_say_what_the_token_may_change() {
+    let agent = Agent::start_with_acl("a", "deny", &[]);
+    for path in ["kv/app/k", "kv/other/k", "flags/f"] {
+        put(&agent, &format!("tidings/{path}"), r#"{"value":1}"#);
+    }
+    put(&agent, "agent/service/register", r#"{"Name":"web"}"#);
+    let shop = "key_prefix shop/ write, key_prefix shop/admin/ deny, key motto read, \
+        keyspace app write, keyspace other read, acl read";
+    let shop = agent.token_with(&rules(shop));
+    let get = |token, path: &str| {
+        agent.request_as(token, "GET", &format!("/v1/tidings/{path}"), b"").json()
+    };
+
+    for (token, place, expected) in [
+        (&*shop, "kv", [false, true]),
+        (&shop, "kv?prefix=shop/price", [true, true]),
+        (&shop, "kv?prefix=shop/admin/", [false, false]),
+        (&shop, "kv?prefix=motto", [false, false]),
+        (&shop, "app", [true, true]),
+        (&shop, "other", [false, false]),
+        (MANAGEMENT, "flags", [false, false]),
+        (MANAGEMENT, ".services", [false, false]),
+    ] {
+        let page = get(token, &format!("browse/{place}"));
+        assert_eq!(json!([page["may_write"], page["may_write_below"]]), json!(expected), "{place}");
+    }
+    assert_eq!(get(&shop, "overview")["manages"], false);
+    assert_eq!(get(MANAGEMENT, "overview")["manages"], true);
+}

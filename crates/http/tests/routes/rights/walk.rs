@@ -43,7 +43,7 @@ impl Step {
         let target = target.replace("QUERY", &estate.query);
         let (status, text) = estate.agent.sample_as(secret, self.method, &target, self.body);
         // A 404 may repeat the name that was asked for.
-        let asked = format!("{:?}", target.rsplit('/').next().unwrap());
+        let asked = format!("{:?}", target.rsplit('/').next().unwrap().replace("?external", ""));
         let told = if status == 404 { text.replace(&asked, "") } else { text.clone() };
         // The second is the first in Base64.
         let signs = ["secret", "c2VjcmV0", ".acl\"", &estate.hidden.gossip, &estate.session];

@@ -16,7 +16,8 @@ use axum::response::Response;
 use http_body_util::BodyExt;
 use serde_json::Value;
 use tidings::testing::Network;
-use tidings_http::{AgentInfo, App, Pipeline, Setup};
+use tidings_http::{App, Guard, Pipeline};
+use tidings_server::agent::{AgentInfo, AgentState, Setup};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -56,13 +57,16 @@ impl Agent {
             loaded.settings.join.push(format!("{name}:7946"));
         }
         let (gossip, app, router) = world.runtime.block_on(within_patience(async {
+            let guard = Guard::new(&loaded, &loaded.settings).unwrap();
             let setup = Setup::read(&loaded).unwrap().with_checks_on(Handle::current());
             let node = loaded.configure(node(&world.network)).start().await.unwrap();
             let gossip = node.addr().to_string();
             let about = AgentInfo::new(&loaded.settings, loaded.settings.http, None);
             let (reloads, _) = tokio::sync::mpsc::channel(1);
-            let app = App::start(node, setup, about, reloads).await.unwrap();
-            (gossip, Arc::downgrade(&app), tidings_http::router(app).await.unwrap())
+            let agent = AgentState::start(node, setup, about, guard.file()).await.unwrap();
+            let app = App::new(agent, guard, reloads);
+            tidings_http::start_tasks(Arc::clone(&app)).await.unwrap();
+            (gossip, Arc::downgrade(&app), tidings_http::router(app))
         }));
         Agent {
             gossip,
@@ -134,8 +138,11 @@ impl Agent {
     }
 
     pub(crate) fn watch_as(&self, secret: &str, query: &str) -> Watch {
-        let response =
-            self.send("GET", &format!("/v1/tidings/watch{query}"), &acl::headers(secret), b"");
+        self.watch_with(&acl::headers(secret), query)
+    }
+
+    pub(crate) fn watch_with(&self, headers: &str, query: &str) -> Watch {
+        let response = self.send("GET", &format!("/v1/tidings/watch{query}"), headers, b"");
         let response = self.world.runtime.block_on(within_patience(response));
         assert_eq!(response.status(), 200);
         Watch { body: response.into_body(), unread: Vec::new(), world: Rc::clone(&self.world) }

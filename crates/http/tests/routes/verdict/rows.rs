@@ -1,39 +1,18 @@
-//! Tests the rows of the problems against the reference, and the hosts that alarms point at.
+//! Tests the rows of the problems, and the hosts that alarms point at.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use tidings::watch::Alarm;
 use tidings_proto::trust::Flaw;
-use tidings_server::api::verdict::Level;
-use tidings_server::verdict::rows::{ALL, Row};
+use tidings_server::verdict::rows::ALL;
 
 use super::{alarms, expect};
 use crate::support::{Agent, block_on, eventually, sleep};
 
-const PAGE: &str = include_str!("../../../../../docs/reference/alarms.md");
-
-/// One column of a table, by each name in the first.
-fn column(table: &str, place: usize) -> BTreeMap<&str, &str> {
-    let mut found = BTreeMap::new();
-    for line in table.lines().filter_map(|line| line.strip_prefix("| `")?.strip_suffix(" |")) {
-        let cells = Vec::from_iter(line.split(" | "));
-        found.extend(cells[0].split(", ").map(|name| (name.trim_matches('`'), cells[place])));
-    }
-    found
-}
-
 #[test]
-fn each_row_has_a_short_title_and_the_level_and_the_remedy_of_the_reference() {
-    let (problems, alarms) = PAGE.split_once("\n| alarm |").unwrap();
-    let remedies = Alarm::NAMES.map(|name| (name, Row::named(name).unwrap().remedy));
-    assert_eq!(BTreeMap::from(remedies), column(alarms, 2));
-
-    let mut levels = BTreeMap::from(Alarm::NAMES.map(|name| (name, Level::Warning.as_str())));
-    levels.extend(column(problems, 1));
-    assert_eq!(BTreeMap::from_iter(ALL.iter().map(|row| (row.name, row.level.as_str()))), levels);
-
+fn each_row_has_a_name_of_its_own_and_a_short_title() {
     assert_eq!(BTreeSet::from_iter(ALL.iter().map(|row| row.name)).len(), ALL.len());
     for row in ALL {
         assert!(row.title.split(' ').count() <= 12, "{row:?}");

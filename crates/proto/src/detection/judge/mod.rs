@@ -47,35 +47,58 @@ impl Judge {
         }
     }
 
-    /// Returns the rulings in the order in which they have to be carried out.
+    /// SWIM's suspicion: an accusation opens a suspicion, further accusers shorten it, a sign of life
+    /// ends it, and at its deadline the member is failed if enough have accused it.
+    ///
+    /// Only a member that is listed as live has an open suspicion. The rulings are in the order in
+    /// which they have to be carried out.
     pub(crate) fn weigh(&mut self, finding: Finding<'_>, hearing: &Hearing<'_>) -> Vec<Ruling> {
-        let started = self.suspicion(hearing.slot).map(|suspicion| suspicion.started);
-        let ending = match (finding, hearing.listing) {
+        match (finding, hearing.listing) {
+            // 1. Evidence against the member.
             (Finding::Accused(accusers, channel), Listing::Live) => {
-                return self.on_accused(accusers, channel, hearing);
+                self.on_accused(accusers, channel, hearing)
             }
+            (Finding::Swept(own), Listing::Live) => self.on_swept(own, hearing),
+
+            // 2. The deadline.
+            (Finding::TimePassed, _) => self.on_time_passed(hearing),
+
+            // 3. The verdicts of other members.
             (Finding::Condemned { accusers, channel, is_news }, Listing::Live) => {
-                return Vec::from_iter(self.on_condemned(accusers, channel, is_news, hearing));
+                Vec::from_iter(self.on_condemned(accusers, channel, is_news, hearing))
             }
-            (Finding::TimePassed, _) => return self.on_time_passed(hearing),
-            (Finding::Swept(own), Listing::Live) => return self.on_swept(own, hearing),
             (Finding::Seconded { own, others }, Listing::GivenUp) => {
-                return self.on_seconded(own, others, hearing);
+                self.on_seconded(own, others, hearing)
             }
             (Finding::Reported(accusers), _) => {
-                return self.close(Ending::Reported, Some(accusers), hearing);
+                self.close(Ending::Reported, Some(accusers), hearing)
             }
 
-            // Any packet disproves a failure that only this node believes in.
-            (Finding::Heard | Finding::Answered(_), Listing::GivenUp) => Ending::Answered,
-            _ if started.is_none() => return Vec::new(),
-            (Finding::Answered(sent), _) if started <= Some(sent) => Ending::Answered,
-            (Finding::Refuted, _) => Ending::Refuted,
-            (Finding::Left, _) => Ending::Left,
-            (Finding::Replaced, _) => Ending::Replaced,
-            _ => return Vec::new(),
-        };
-        self.close(ending, None, hearing)
+            // 4. Evidence for the member, or its departure.
+            (other, _) => match self.ending_by(&other, hearing) {
+                Some(ending) => self.close(ending, None, hearing),
+                None => Vec::new(),
+            },
+        }
+    }
+
+    fn ending_by(&self, finding: &Finding<'_>, hearing: &Hearing<'_>) -> Option<Ending> {
+        // Any packet disproves a failure that only this node believes in.
+        if let (Finding::Heard | Finding::Answered(_), Listing::GivenUp) =
+            (finding, hearing.listing)
+        {
+            return Some(Ending::Answered);
+        }
+
+        let started = self.suspicion(hearing.slot)?.started;
+        match finding {
+            // The answer to an earlier ping says nothing about the time since.
+            Finding::Answered(sent) if started <= *sent => Some(Ending::Answered),
+            Finding::Refuted => Some(Ending::Refuted),
+            Finding::Left => Some(Ending::Left),
+            Finding::Replaced => Some(Ending::Replaced),
+            _ => None,
+        }
     }
 
     /// This process was paused, so its questions prove nothing. No verdict comes before `until`.

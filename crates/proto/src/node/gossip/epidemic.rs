@@ -115,7 +115,10 @@ impl GossipCx<'_> {
         self.gossip.choice.crosses(self.table, slot, round)
     }
 
-    /// Sends queued updates to a few peers, and schedules the next round.
+    /// Rumour mongering: each round sends the queued updates to a few random peers.
+    ///
+    /// A rumour ends at this node once it was sent [`Self::transmit_limits`] times, or earlier by
+    /// [`Self::on_duplicate`]. So its cost is bounded, and anti-entropy repairs what it misses.
     pub(crate) fn run_round(&mut self) {
         let now = self.env.now.mono;
         if self.table.live().is_empty() && self.env.config.anti_entropy {
@@ -124,10 +127,16 @@ impl GossipCx<'_> {
             self.gossip.queue.clear(Topic::State);
             self.gossip.queue.clear(Topic::Event);
         }
+
+        // 1. A fresh update gets a round of its own, to more peers.
         let prompt = self.gossip.queue.has_fresh() && self.gossip.rounds.take_prompt(now);
         let is_eager = prompt && !self.surges();
         let k = if is_eager { self.env.config.eager_fanout } else { self.env.config.fanout };
+
+        // 2. Send, count the copies, and drop the updates that have reached their limit.
         let peers = self.gossip_to(k, prompt);
+
+        // 3. Rounds go on for as long as the queue has a rumour.
         let fresh_left = self.gossip.queue.has_fresh();
         let left = if self.gossip.queue.is_empty() || peers == 0 {
             None

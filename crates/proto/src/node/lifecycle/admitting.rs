@@ -27,8 +27,6 @@ pub(crate) enum Recognition {
 const WANTS_LIST: u8 = 1;
 const IS_SYNCED: u8 = 2;
 const RECOGNISES: u8 = 4;
-/// A mark in `STILL_JOINING`, which only release 0.8 reads.
-const CALLS_BACK: u8 = 1;
 
 impl JoinTerms {
     pub(super) fn put(self, out: &mut Vec<u8>) {
@@ -72,7 +70,7 @@ impl LifecycleCx<'_> {
         response: &mut Vec<u8>,
     ) {
         if self.in_sync() != InSync::Yes {
-            put_frame(response, kind::STILL_JOINING, |out| out.push(CALLS_BACK));
+            put_frame(response, kind::STILL_JOINING, |_| {});
         }
 
         let Some(addr) = self.swim.address_of(joiner).filter(|_| !self.swim.is_synced()) else {

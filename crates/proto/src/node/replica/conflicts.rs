@@ -44,24 +44,21 @@ impl Conflicts {
 impl ReplicaCx<'_> {
     pub(super) fn list_conflict(&mut self, conflict: &Arc<Conflict>) {
         self.replica.conflicts.list(conflict);
-        if self.writer_to_tell(conflict).is_some() {
+        // After a restart, a member's writes can arrive before its record does.
+        if self.swim.member_of(conflict.discarded.0.origin) != Some(ME) {
             push_bounded(&mut self.replica.conflicts.untold, Arc::clone(conflict));
         }
     }
 
     /// Sends some losses to one of their writers, unless such a request is under way.
     pub(super) fn tell_writers(&mut self) {
-        let conflicts = &mut self.replica.conflicts;
-        if conflicts.untold.is_empty() || !conflicts.underway.is_empty() {
+        let Conflicts { untold, underway, .. } = &self.replica.conflicts;
+        if !underway.is_empty() {
             return;
         }
 
-        let mut untold = std::mem::take(&mut conflicts.untold);
-        untold.retain(|conflict| self.writer_to_tell(conflict).is_some());
-        let mut writers = untold.iter().filter_map(|conflict| self.writer_to_tell(conflict));
-        let reachable = writers.find(|&writer| self.swim.table().is_live(writer));
-        self.replica.conflicts.untold = untold;
-
+        let writers = || untold.iter().filter_map(|conflict| self.writer_to_tell(conflict));
+        let reachable = writers().find(|&writer| self.swim.table().is_live(writer));
         if let Some(writer) = reachable {
             self.tell_writer(writer);
         }

@@ -27,7 +27,7 @@ pub(crate) struct Flags {
     /// Active stages that were not stopped.
     watched: BTreeMap<Arc<[u8]>, Watched>,
     /// The last value of each flag that was reported to users of this node.
-    reported: BTreeMap<Arc<[u8]>, Arc<str>>,
+    reported: BTreeMap<Arc<[u8]>, (ValueType, Arc<str>)>,
     next: Time,
 }
 
@@ -47,11 +47,11 @@ impl Watched {
     fn count_failure(
         &mut self,
         member: &Arc<Facts>,
-        tolerated_points: u16,
+        share: &Share,
         table: &Table,
         is_staged: impl Fn(&Facts) -> bool,
     ) -> Option<String> {
-        if tolerated_points == 0 {
+        if share.tolerated_points == 0 {
             return Some(format!("{} failed", member.name));
         }
 
@@ -64,8 +64,7 @@ impl Watched {
         let failed = self.failed.len();
         let all = failed + sound.count();
 
-        let tolerated = all * usize::from(tolerated_points) / usize::from(Share::ALL_POINTS);
-        (failed > tolerated)
+        (failed > share.tolerated(all))
             .then(|| format!("{failed} of {all} members failed, last {}", member.name))
     }
 }
@@ -246,8 +245,9 @@ impl ReplicaCx<'_> {
     /// Reports the value for this node if it has changed.
     fn notify_flag(&mut self, name: &Arc<[u8]>, flag: Option<&Flag>) {
         let me = self.swim.me();
-        let value =
-            flag.map(|flag| flag.value_at(&self.env.key, name, &me.name, me.zone()).clone());
+        let value = flag.map(|flag| {
+            (flag.document.kind, flag.value_at(&self.env.key, name, &me.name, me.zone()).clone())
+        });
         let changed = match &value {
             Some(_)
                 if self.replica.flags.reported.len() >= FLAGS_MAX
@@ -262,7 +262,7 @@ impl ReplicaCx<'_> {
             None => self.replica.flags.reported.remove(name).is_some(),
         };
         if let (true, Ok(text)) = (changed, std::str::from_utf8(name)) {
-            let kind = flag.map(|flag| flag.document.kind);
+            let (kind, value) = value.unzip();
             self.env.out.event(Event::Flag { name: text.into(), kind, value });
         }
     }
@@ -281,7 +281,7 @@ impl ReplicaCx<'_> {
             self.replica.flags.watch(&name, Some(&flag));
             let me = self.swim.me();
             let value = flag.value_at(&self.env.key, &name, &me.name, me.zone()).clone();
-            self.replica.flags.reported.insert(name, value);
+            self.replica.flags.reported.insert(name, (flag.document.kind, value));
         }
     }
 
@@ -298,14 +298,13 @@ impl ReplicaCx<'_> {
             let is_staged = |member: &Facts| {
                 flag.is_staged_at(&self.env.key, name, &member.name, member.zone())
             };
-            if !is_staged(facts) || watched.stop_at != Time::NEVER {
+            // The agents know which members run the service.
+            if share.service.is_some() || !is_staged(facts) || watched.stop_at != Time::NEVER {
                 continue;
             }
 
             let table = self.swim.table();
-            if let Some(reason) =
-                watched.count_failure(facts, share.tolerated_points, table, is_staged)
-            {
+            if let Some(reason) = watched.count_failure(facts, share, table, is_staged) {
                 let wait = if watched.stage.writer == writer {
                     Duration::ZERO
                 } else {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::base::clocks::{Dot, Hlc};
 use crate::base::id::NodeId;
+use crate::base::limited;
 use crate::base::operation::{Kind, Operation};
 use crate::base::policy::{ACL, Consistency, Policy, SERVICES, WITH_OWN_ROOM, has_own_room};
 use crate::base::time::Time;
@@ -388,7 +389,7 @@ impl ReplicaCx<'_> {
         self.replica.fits_quota(keyspace, self.replica.growth_by(keyspace, writes))?;
         let Limits { keyspaces, entries, .. } = self.env.config.limits;
         if self.exceeds_entries(keyspace, writes) {
-            return Err(CommandError::Full { what: "entries", max: entries });
+            return Err(CommandError::Full { what: limited::ENTRIES, max: entries });
         }
         let vector = self.replica.store.vector();
         let with_value = writes.iter().any(|(_, value)| value.is_some());
@@ -397,7 +398,7 @@ impl ReplicaCx<'_> {
             && !vector
                 .knows(Dot { origin: self.env.writer, seq: self.replica.writes.next_seq }.origin)
         {
-            return Err(CommandError::Full { what: "writers", max: writers });
+            return Err(CommandError::Full { what: limited::WRITERS, max: writers });
         }
         if self.exceeds_keyspaces(keyspace, with_value) {
             return Err(CommandError::Full { what: "keyspaces", max: keyspaces });

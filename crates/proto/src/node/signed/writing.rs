@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
+use crate::base::limited;
 use crate::base::policy::{ACL, EXTERNALS, LOGS, REMOVALS, RINGS, SERVICES};
 use crate::base::time::Time;
 use crate::io::{CommandError, CommandId, Reply};
@@ -309,10 +310,10 @@ impl SignedCx<'_> {
 fn within_limits(content: Content, authorship: Authorship) -> Result<Content, CommandError> {
     let (keys_max, bytes_max) = authorship.limits();
     if content.key_count() > keys_max {
-        return Err(CommandError::Full { what: "keys in a signed document", max: keys_max });
+        return Err(CommandError::Full { what: limited::DOCUMENT_KEYS, max: keys_max });
     }
     if content.bytes() > bytes_max {
-        return Err(CommandError::Full { what: "bytes in a signed document", max: bytes_max });
+        return Err(CommandError::Full { what: limited::DOCUMENT_BYTES, max: bytes_max });
     }
     Ok(content)
 }

@@ -3,14 +3,14 @@
 use crate::base::id::NodeId;
 use crate::detection::loss::{LOSSY_TAG, LossLevel, VOLLEY};
 use crate::flow::budget::Traffic;
-use crate::io::{Alarm, Member, Status};
+use crate::io::{Alarm, Member};
 use crate::node::env::Phase;
 use crate::node::swim::{Swim, SwimCx};
 use crate::peers;
 
 impl Swim {
     pub(super) fn note_lossy(&mut self, member: &Member) {
-        let is_offered = matches!(member.status, Status::Alive | Status::Suspect);
+        let is_offered = member.status.is_live();
         if is_offered && member.tags.contains_key(LOSSY_TAG) && member.id != self.me().id {
             self.lossy.insert(member.id);
         } else {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use crate::base::clocks::Hlc;
 use crate::base::id::NodeId;
+use crate::base::limited;
 use crate::config::Zones;
 use crate::dissemination::queue::Topic;
 use crate::dissemination::trail::Provenance;
@@ -137,7 +138,7 @@ pub(crate) fn own_facts(
     tags: &BTreeMap<Box<str>, Box<str>>,
 ) -> Result<Facts, CommandError> {
     if tags.len() > LONG_TAGS_MAX {
-        return Err(CommandError::Full { what: "tags", max: TAGS_MAX });
+        return Err(CommandError::Full { what: limited::TAGS, max: TAGS_MAX });
     }
     let bytes = name.len() + tags.iter().map(|(k, v)| k.len() + v.len() + 4).sum::<usize>();
     let too_long = || CommandError::FactsLength { bytes };

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::own_record::{check_tags, own_facts};
 use super::vetting::signed_facts;
 use super::{Swim, SwimCx};
+use crate::base::limited;
 use crate::base::policy::{CORRECTIONS_TAG, is_reserved};
 use crate::dissemination::queue::Topic;
 use crate::io::{CommandError, MemberChange};
@@ -66,7 +67,9 @@ fn check_short(facts: &Facts) -> Result<(), CommandError> {
     let bytes = facts.bytes.len();
     match facts.proof {
         _ if RecordRoom::Short.fits(facts) => Ok(()),
-        _ if facts.tags.len() > TAGS_MAX => Err(CommandError::Full { what: "tags", max: TAGS_MAX }),
+        _ if facts.tags.len() > TAGS_MAX => {
+            Err(CommandError::Full { what: limited::TAGS, max: TAGS_MAX })
+        }
         Some(_) => Err(CommandError::SignedFactsLength { bytes }),
         None => Err(CommandError::FactsLength { bytes }),
     }

@@ -7,9 +7,10 @@ mod statuses;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tidings::errors::CommandError;
 use tidings::services::{CheckOutcome, DefinedCheck, Health};
@@ -104,7 +105,7 @@ impl Checker {
 
     /// The last result of a check, if this agent runs it.
     pub fn latest(&self, check: &DefinedCheck) -> Option<CheckResult> {
-        self.locked().get(check).map(|latest| CheckResult {
+        self.latest.lock().get(check).map(|latest| CheckResult {
             at_ms: latest.at_ms,
             status: status_of(latest.outcome).to_owned(),
             output: latest.output.clone(),
@@ -127,7 +128,7 @@ impl Checker {
     }
 
     pub fn own_facts(&self) -> OwnChecks {
-        let latest = self.locked();
+        let latest = self.latest.lock();
         let abstentions =
             latest.values().filter(|it| matches!(it.outcome, CheckOutcome::Abstained(_)));
         OwnChecks {
@@ -210,7 +211,7 @@ impl Checker {
 
         let (at_ms, output) = (crate::os::unix_ms(), cut(output));
         let latest = Latest { at_ms, outcome, output, is_published };
-        self.locked().insert(Arc::clone(check), latest);
+        self.latest.lock().insert(Arc::clone(check), latest);
     }
 
     async fn end(&self, check: &DefinedCheck, task: JoinHandle<()>) {
@@ -218,12 +219,8 @@ impl Checker {
         task.abort();
         let _ = task.await;
 
-        self.locked().remove(check);
+        self.latest.lock().remove(check);
         let _ = self.node.member_keys().delete(check.result_key()).await; // the node is leaving
-    }
-
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<Arc<DefinedCheck>, Latest>> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

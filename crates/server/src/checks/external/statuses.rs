@@ -31,9 +31,7 @@ pub(super) async fn keep(node: &Node, data_dir: &Path) {
     let path = data_dir.join(FILE);
     // The checkers usually report soon, so damage must not stop a start.
     let stored = read(&path).unwrap_or_else(|error| {
-        if error.kind() != ErrorKind::NotFound {
-            tracing::warn!("{}: {error}: external checks begin as registered", path.display());
-        }
+        tracing::warn!("{}: {error}: external checks begin as registered", path.display());
         Statuses::new()
     });
 
@@ -76,10 +74,7 @@ async fn keep_saving(node: Node, path: PathBuf, mut stored: Statuses) {
 }
 
 fn read(path: &Path) -> io::Result<Statuses> {
-    let Content { version, statuses } = serde_json::from_slice(&std::fs::read(path)?)?;
-    if version != VERSION {
-        return Err(io::Error::other(format!("version {version} is of a later release")));
-    }
+    let statuses = crate::versioned::read(path, VERSION)?.map_or_default(|it: Content| it.statuses);
     let parse = |(check, status): (u64, String)| Some((check, Health::parse(&status)?));
     statuses.into_iter().map(parse).collect::<Option<_>>().ok_or(ErrorKind::InvalidData.into())
 }

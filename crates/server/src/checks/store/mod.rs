@@ -6,10 +6,11 @@ mod shape;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use tidings::services::PackedService;
 use tidings::threads;
 use tokio::runtime::Handle;
@@ -73,7 +74,7 @@ impl Saver {
             while revisions.changed().await.is_ok() {
                 let revision = *revisions.borrow_and_update();
                 let (changes, at, whole) = {
-                    let mut wanted = locked(&wanted);
+                    let mut wanted = wanted.lock();
                     (std::mem::take(&mut wanted.changes), wanted.at, wanted.is_closing)
                 };
                 let attempt = threads::run(move || (disk.save(changes, at, whole), disk));
@@ -93,19 +94,19 @@ impl Saver {
 
     /// Names the records that the agent has started with. They are written with the first change.
     pub(super) fn begin_with(&self, records: impl IntoIterator<Item = (String, Record)>) {
-        locked(&self.wanted).changes.extend(records);
+        self.wanted.lock().changes.extend(records);
     }
 
     /// Begins to save these records and the time.
     pub(super) fn save(&self, changes: impl IntoIterator<Item = (String, Record)>) {
-        let mut wanted = locked(&self.wanted);
+        let mut wanted = self.wanted.lock();
         wanted.changes.extend(changes);
         (wanted.at, wanted.made) = (Timestamp::now(), Some(Instant::now()));
         self.revision.send_modify(|revision| *revision += 1);
     }
 
     pub(super) fn is_older_than(&self, age: Duration) -> bool {
-        locked(&self.wanted).made.is_none_or(|made| made.elapsed() >= age)
+        self.wanted.lock().made.is_none_or(|made| made.elapsed() >= age)
     }
 
     /// Waits for an attempt to save the newest changes, and returns its outcome.
@@ -117,7 +118,7 @@ impl Saver {
 
     /// Replaces the journal with a whole file, and appends no more.
     pub(super) async fn close(&self) {
-        locked(&self.wanted).is_closing = true;
+        self.wanted.lock().is_closing = true;
         if *self.revision.borrow() == 0 && !self.found_journal {
             return;
         }
@@ -127,10 +128,6 @@ impl Saver {
             tracing::warn!("the services were not saved again at the end: {error}");
         }
     }
-}
-
-fn locked(wanted: &Mutex<Wanted>) -> MutexGuard<'_, Wanted> {
-    wanted.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,56 +1,11 @@
-//! The rows agree with the manual, and settings of one kind are read alike.
-
-use std::collections::BTreeSet;
+//! Settings of one kind are read alike.
 
 use super::*;
 use crate::config::elsewhere;
 
-const MANUAL: &str = include_str!("../../../../../docs/reference/settings.md");
-
-/// The names in backticks.
-fn quoted(text: &str) -> impl Iterator<Item = &str> {
-    text.split('`').skip(1).step_by(2)
-}
-
-fn section(title: &str) -> &'static str {
-    let (_, rest) = MANUAL.split_once(&format!("\n## {title}\n")).unwrap();
-    rest.split("\n## ").next().unwrap()
-}
-
 fn shown(line: &str, key: &str) -> Result<String, String> {
     let loaded = elsewhere::read(&format!("name = 'a'\n{line}"))?;
     Ok((row(key).unwrap().show)(&loaded.settings))
-}
-
-#[test]
-fn the_manual_has_the_same_keys_flags_and_lists() {
-    let mut documented = BTreeSet::new();
-    for line in section("All settings").lines().filter(|line| line.starts_with("| `")) {
-        let cells = Vec::from_iter(line.split('|'));
-        let mut flags = quoted(cells[2]);
-        for key in quoted(cells[1]).filter(|key| !key.starts_with('[') && *key != "join_command") {
-            documented.insert((key, flags.next(), cells[1].contains("(list)")));
-        }
-    }
-
-    let described =
-        |row: &Row| (row.key, row.flag.as_ref().map(|it| it.name), row.form == Form::List);
-    let rows = BTreeSet::from_iter(Settings::rows().iter().map(described));
-
-    let differing = Vec::from_iter(rows.symmetric_difference(&documented));
-    assert!(differing.is_empty(), "only in the rows, or only in the manual: {differing:?}");
-}
-
-#[test]
-fn the_manual_names_each_setting_that_a_reload_applies() {
-    let named = Vec::from_iter(quoted(section("Reloading")));
-    let families = ["join", "mirror_consul", "tls_"];
-    assert!(families.iter().all(|family| named.contains(family)));
-
-    for row in Settings::rows().iter().filter(|row| row.effect == Effect::Reload) {
-        let is_in_family = families.iter().any(|family| row.key.starts_with(family));
-        assert!(is_in_family || named.contains(&row.key), "{}", row.key);
-    }
 }
 
 #[test]

@@ -2,8 +2,9 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 pub static HTTP: WrongTokens = WrongTokens::at("http");
 pub static REDIS: WrongTokens = WrongTokens::at("redis");
@@ -22,7 +23,7 @@ impl WrongTokens {
     /// The token is not logged, because it may be a right one with a typing error.
     pub fn note(&self, from: SocketAddr) {
         let count = self.count.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged_at = self.logged_at.lock();
         if logged_at.is_none_or(|at| at.elapsed() >= LOG_PAUSE) {
             *logged_at = Some(Instant::now());
             let (port, from) = (self.port, from.ip().to_canonical());

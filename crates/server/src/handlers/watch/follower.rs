@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tidings::Node;
-use tidings::watch::Alarm;
 use tidings_proto::Time;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;
 
+use super::failing::Failing;
 use super::{Answer, Read, shape};
 use crate::config::watch::{Kind, Watch};
 use crate::handlers::job::Job;
@@ -22,6 +22,7 @@ pub(super) struct Follower {
     last_input: Option<blake3::Hash>,
     /// The ID of the last event that the script has got.
     last_event: Value,
+    failing: Option<Failing>,
 }
 
 impl Follower {
@@ -31,7 +32,13 @@ impl Follower {
         watch: Watch,
         since: Time,
     ) -> Follower {
-        Follower { node, routes, watch, since, index: 0, last_input: None, last_event: Value::Null }
+        let (last_input, last_event) = (None, Value::Null);
+        Follower { node, routes, watch, since, index: 0, last_input, last_event, failing: None }
+    }
+
+    /// Lets the next call give the present state, even if the script has had it.
+    pub(super) fn repeat(&mut self) {
+        (self.index, self.last_input) = (0, None);
     }
 
     /// The first call gives the present state. `None` if the node leaves or has stopped.
@@ -49,13 +56,16 @@ impl Follower {
                 return None;
             }
             let watch = self.watch.shown().to_owned();
+            if read.is_ok() {
+                self.failing = None;
+            }
             match read {
                 Ok(Some(input)) => return Some(Job::Watch { watch, index: self.index, input }),
                 Ok(None) => failures = 0,
                 Err(reason) => {
                     failures += 1;
                     if failures > FAILURES_TOLERATED {
-                        self.node.raise_alarm(Alarm::WatchFailed { watch, reason }).await;
+                        self.failing = Some(Failing::report(&self.node, &watch, reason).await);
                     }
                 }
             }

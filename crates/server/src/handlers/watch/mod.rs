@@ -3,19 +3,30 @@
 //! They read from the routes of Consul's API. They need no queue, because the read after a run has all
 //! that changed during it.
 
+mod failing;
 mod follower;
 mod shape;
+
+use std::time::Duration;
 
 use hyper::body::Bytes;
 use tidings::Node;
 use tidings_proto::Time;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
+use self::failing::Failing;
+pub(crate) use self::failing::is_failing;
 use self::follower::Follower;
 use super::{input, run};
 use crate::config::handlers::Handler;
+use crate::config::watch::Kind;
 use crate::tls::Endpoint;
+
+/// The pause after a failed run doubles from the first to the second.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(30);
 
 /// A GET of a watch, which the HTTP interface answers without a connection or a token.
 pub struct Read {
@@ -45,7 +56,8 @@ impl Watches {
         Watches { node, routes, http, handlers: Vec::new(), tasks: JoinSet::new() }
     }
 
-    /// A handler does not run again if only its limits change. Runs that have begun continue.
+    /// Unless it has failed, a handler does not run again if only its limits change.
+    /// Runs that have begun continue.
     pub(super) fn replace(&mut self, handlers: &[Handler], now: Time) {
         while self.tasks.try_join_next().is_some() {}
         let mut former = std::mem::take(&mut self.handlers);
@@ -77,16 +89,49 @@ async fn serve(
     node: Node,
     http: Endpoint,
 ) {
+    let (mut failing, mut pause, mut is_repeating) = (None, RETRY_MIN, false);
     loop {
+        let has_failed = failing.is_some() && !std::mem::take(&mut is_repeating);
+        // Only a retry may interrupt `next`, which would lose the change that it has just read.
         let job = tokio::select! {
             biased;
-            () = async { while current.changed().await.is_ok() {} } => None,
-            job = follower.next() => job,
+            is_kept = reloaded(&mut current, has_failed) => match is_kept {
+                true => None,
+                false => return,
+            },
+            () = sleep(pause), if has_failed => None,
+            job = follower.next() => match job {
+                Some(job) => Some(job),
+                None => return,
+            },
         };
-        let Some(job) = job else { return };
+        let Some(job) = job else {
+            follower.repeat();
+            (pause, is_repeating) = ((2 * pause).min(RETRY_MAX), true);
+            continue;
+        };
+
         let handler = current.borrow().clone();
         let mut variables = input::variables_of(&node, http);
         variables.push(("CONSUL_HTTP_ADDR".to_owned(), http.for_consul()));
-        run::run(&handler, job, variables).await;
+        match (run::run(&handler, job, variables).await, &handler.watch) {
+            // An event is no state, and its program may have done half of its work.
+            (Some(reason), Some(watch)) if watch.kind != Kind::Event => {
+                let reason = format!("its program has failed: {reason}");
+                failing = Some(Failing::report(&node, watch.shown(), reason).await);
+            }
+            _ => (failing, pause) = (None, RETRY_MIN),
+        }
     }
+}
+
+/// Completes with false when a reload removes the handler, and with true when it keeps one that
+/// has failed.
+async fn reloaded(current: &mut watch::Receiver<Handler>, has_failed: bool) -> bool {
+    while current.changed().await.is_ok() {
+        if has_failed {
+            return true;
+        }
+    }
+    false
 }

@@ -6,7 +6,7 @@ use tidings::watch::Alarm;
 
 pub use self::table::*;
 use super::words::sentence;
-use crate::api::verdict::{Level, Problem};
+use crate::api::verdict::{Level, Problem, ProblemSubject};
 
 #[derive(Debug)]
 pub struct Row {
@@ -17,8 +17,9 @@ pub struct Row {
     pub mentions: Mentions,
     /// The headline, if the words of an occurrence are too many.
     pub title: &'static str,
+    /// Whole sentences that follow the title in the manual, if it leaves a question open.
+    pub details: &'static str,
     pub cost: &'static str,
-    /// For an alarm, these are the words of docs/reference/alarms.md.
     pub remedy: &'static str,
 }
 
@@ -106,7 +107,11 @@ impl Problem {
     }
 
     pub(super) fn advising(self, next: &str) -> Problem {
-        Problem { next: sentence(next), ..self }
+        Problem { next: sentence(next), subject: None, ..self }
+    }
+
+    pub(super) fn about_member(self, name: Option<&String>) -> Problem {
+        Problem { subject: name.cloned().map(ProblemSubject::Member), ..self }
     }
 
     pub fn is(&self, row: &Row) -> bool {

@@ -63,6 +63,11 @@ impl Record {
         self.split.is_some()
     }
 
+    /// Whether the value that readers see is the split one.
+    pub(crate) fn shows_split(&self) -> bool {
+        self.shown_split().is_some()
+    }
+
     pub(crate) fn family(&self, name: &[u8]) -> Option<Family> {
         self.split.as_ref().map(|it| Family { head: Position::of(name), id: it.origin.id })
     }

@@ -42,8 +42,8 @@ pub struct Excerpt {
     pub count: usize,
     /// Where the next page begins; [`PIECES`] after the last.
     pub next: usize,
-    /// From the read of the head until that of the pieces, the encoded head.
-    pub(crate) head: Bytes,
+    /// It is empty, and only keeps the place of the next field in a message.
+    head: Bytes,
     /// That of the head before the pieces were read. Each write changes it.
     pub revision: Appended<u128>,
 }

@@ -47,10 +47,11 @@ pub struct Share {
     pub fair: usize,
 }
 
-/// The layout for these members that is nearest to `current`. It lists them by name.
+/// Gives each partition its owners: in different zones as far as possible, in proportion to the
+/// weights, and with the fewest moves from `current`.
 ///
-/// A new member with the name of one that leaves takes its place. With the same zone and weight, it
-/// gets exactly its partitions.
+/// The owners of a partition are different members, and the same input gives the same layout on every
+/// node. A new member with the name, zone and weight of one that leaves gets exactly its partitions.
 pub fn plan(
     current: Option<&Layout>,
     mut members: Vec<Member>,
@@ -58,25 +59,34 @@ pub fn plan(
 ) -> Result<Layout, PlanError> {
     members.sort_by(|a, b| a.name.cmp(&b.name));
     check(&members, copies)?;
+
+    // 1. How many partitions each member is to own, and of how many it is to be the first owner.
     let (held, led) = holdings(current, &members);
     let zones = Zones::new(&members, copies.min(members.len()));
     let quotas = zones.quotas(&counts(&held, members.len()));
     let first_quotas = first_quotas(&quotas, &counts(&led, members.len()));
 
+    // 2. Meet these quotas, and leave each partition where it is unless a quota forbids that.
     let may_own = |_, others| zones.may_join(others);
     let owners =
         Table::new(&held, &quotas, may_own).sparing(&led, &first_quotas).solve(zones.copies());
     let firsts = Table::new(&led, &first_quotas, |partition, _| owners[partition]).solve(1);
 
+    // 3. List the owners of each partition, with the first one in front.
+    let listed = in_order(&owners, &firsts);
+    Ok(Layout::new(copies, members, listed).expect("each partition has different owners"))
+}
+
+fn in_order(owners: &[Set], firsts: &[Set]) -> Vec<u8> {
     let mut listed = Vec::new();
-    for (partition, (&owners, &first)) in owners.iter().zip(&firsts).enumerate() {
+    for (partition, (&owners, &first)) in owners.iter().zip(firsts).enumerate() {
         // The rotation keeps early names from being the second owner more often.
         let mut others: Vec<_> = indexes(owners & !first).collect();
         let turns = partition % others.len().max(1);
         others.rotate_left(turns);
         listed.extend(indexes(first).chain(others).map(|index| index as u8));
     }
-    Ok(Layout::new(copies, members, listed).expect("each partition has different owners"))
+    listed
 }
 
 impl Layout {

@@ -199,9 +199,7 @@ fn a_write_to_three_owners_is_a_record_on_three_disks() {
 #[test]
 fn an_owner_reports_its_batch_until_it_is_written_in_a_later_epoch() {
     needs(&[Fault::NeverSettles], 1, |world, [a, b, c]| {
-        let unfinished = |world: &World| {
-            world.store(b).report().condition.0.and_then(|condition| condition.unfinished_batches.0)
-        };
+        let unfinished = |world: &World| Some(world.store(b).report().condition.unfinished_batches);
         world.leave_unwritten([a, b, c]);
         world.decide(world.ring().abandoning(Vec::new()).into());
         world.run(ms(20));

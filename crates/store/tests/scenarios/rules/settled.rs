@@ -84,7 +84,7 @@ pub(crate) fn flaw(world: &World, keys: &BTreeSet<Bytes>) -> Option<String> {
         let heads = heads.filter(|record| record.is_split()).count() as u64;
         let has_orphans = world.splits_early()
             && world.shadowed().is_empty()
-            && report.condition.0.as_ref().unwrap().split_values.0 != Some(heads);
+            && report.condition.split_values != heads;
         let is_idle = report.epoch == ring.epoch
             && !has_orphans
             && (report.to_copy, report.hints, report.strays) == (0, 0, 0);

@@ -151,15 +151,13 @@ impl ResultReader {
     }
 }
 
-/// Only agents announce a release, and those of 0.8 run no external checks.
+/// Only agents announce a release. Programs run no external checks.
 fn is_candidate(view: &View<'_>, member: &Member) -> bool {
-    let is_able = member.tag(RELEASE_TAG).is_some_and(|release| !release.starts_with("0.8."));
+    let is_able = member.tag(RELEASE_TAG).is_some();
     let has_role =
         || Some(view.facts(member.id)?.proof.as_ref()?.certificate.has(Role::Administrator));
 
-    matches!(member.status, Status::Alive | Status::Suspect)
-        && is_able
-        && (view.trust().is_none() || has_role() == Some(true))
+    member.status.is_live() && is_able && (view.trust().is_none() || has_role() == Some(true))
 }
 
 const PREFIX: &[u8] = b".check/";

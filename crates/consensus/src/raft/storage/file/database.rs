@@ -13,9 +13,8 @@ use redb::{ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefiniti
 use tidings_files::Place;
 use tidings_files::database::{self as file, Guard};
 
-use super::directory::text;
 use super::mark::Mark;
-use crate::raft::storage::disk::{Batch, Change, Opened, damaged, decoded};
+use crate::raft::storage::disk::{Batch, Change, DiskError, Opened, damaged, decoded, failed};
 use tidings_proto::wire::record::Wire;
 
 pub(super) struct Database {
@@ -25,16 +24,16 @@ pub(super) struct Database {
 }
 
 /// Fills an empty file.
-pub(super) fn create(file: &File, first: &[Change]) -> Result<(), String> {
+pub(super) fn create(file: &File, first: &[Change]) -> Result<(), DiskError> {
     let (created, guard) = file::create(file, CACHE_BYTES).map_err(engine)?;
     let mut database = Database { engine: created, guard, commits: 0 };
     database.set("format", &FORMAT.to_le_bytes())?;
-    database.settle(Place::from(&file.metadata().map_err(text)?))?;
+    database.settle(Place::from(&file.metadata().map_err(failed)?))?;
     database.commit(first)
 }
 
 /// Verifies all of a file without changing it. Returns where it says that it is, and how far.
-pub(super) fn inspect(path: &Path) -> Result<(Place, Mark), String> {
+pub(super) fn inspect(path: &Path) -> Result<(Place, Mark), DiskError> {
     let view = file::inspect(path, CACHE_BYTES).map_err(engine)?;
     let format = get(&view, "format")?.and_then(|bytes| bytes.try_into().ok());
     check_format(u32::from_le_bytes(format.ok_or_else(|| damaged("it has no format"))?))?;
@@ -42,16 +41,16 @@ pub(super) fn inspect(path: &Path) -> Result<(Place, Mark), String> {
     Ok((Place::decode(&get(&view, "place")?.unwrap_or_default()).map_err(damaged)?, mark))
 }
 
-fn check_format(found: u32) -> Result<(), String> {
+fn check_format(found: u32) -> Result<(), DiskError> {
     if found == FORMAT {
         return Ok(());
     }
-    Err(format!("it has format {found}, expected {FORMAT}: run the release that wrote it"))
+    Err(failed(format!("it has format {found}, expected {FORMAT}: run the release that wrote it")))
 }
 
 impl Database {
     /// The file is new, or has been inspected.
-    pub(super) fn open(path: &Path) -> Result<Database, String> {
+    pub(super) fn open(path: &Path) -> Result<Database, DiskError> {
         let (opened, guard) = file::open(path, CACHE_BYTES).map_err(engine)?;
         Ok(Database { commits: commits(&opened)?, engine: opened, guard })
     }
@@ -65,15 +64,15 @@ impl Database {
     }
 
     /// Records where the file is.
-    pub(super) fn settle(&self, place: Place) -> Result<(), String> {
+    pub(super) fn settle(&self, place: Place) -> Result<(), DiskError> {
         self.set("place", &place.encode())
     }
 
-    pub(super) fn opened(&self) -> Result<Opened, String> {
+    pub(super) fn opened(&self) -> Result<Opened, DiskError> {
         opened(&self.engine)
     }
 
-    pub(super) fn read(&self, range: Range<u64>, mut batch: Batch) -> Result<Batch, String> {
+    pub(super) fn read(&self, range: Range<u64>, mut batch: Batch) -> Result<Batch, DiskError> {
         let entries =
             self.engine.begin_read().map_err(engine)?.open_table(ENTRIES).map_err(engine)?;
         for row in entries.range(range).map_err(engine)? {
@@ -85,7 +84,7 @@ impl Database {
     }
 
     /// Commits with one flush, because a second would double the time of a write.
-    pub(super) fn commit(&mut self, changes: &[Change]) -> Result<(), String> {
+    pub(super) fn commit(&mut self, changes: &[Change]) -> Result<(), DiskError> {
         let commit = || -> Result<(), redb::Error> {
             let transaction = self.engine.begin_write()?;
             let mut entries = transaction.open_table(ENTRIES)?;
@@ -107,14 +106,14 @@ impl Database {
         Ok(())
     }
 
-    fn set(&self, key: &str, value: &[u8]) -> Result<(), String> {
+    fn set(&self, key: &str, value: &[u8]) -> Result<(), DiskError> {
         let transaction = self.engine.begin_write().map_err(engine)?;
         transaction.open_table(META).map_err(engine)?.insert(key, value).map_err(engine)?;
         transaction.commit().map_err(engine)
     }
 }
 
-fn opened(database: &redb::Database) -> Result<Opened, String> {
+fn opened(database: &redb::Database) -> Result<Opened, DiskError> {
     let entries = database.begin_read().map_err(engine)?.open_table(ENTRIES).map_err(engine)?;
     let last = entries.last().map_err(engine)?;
     let bytes = entries.stats().map_err(engine)?.stored_bytes();
@@ -122,23 +121,23 @@ fn opened(database: &redb::Database) -> Result<Opened, String> {
 }
 
 /// Releases up to 0.3 do not count theirs.
-fn commits(database: &redb::Database) -> Result<u64, String> {
+fn commits(database: &redb::Database) -> Result<u64, DiskError> {
     Ok(decoded(get(database, COMMITS)?.as_deref())?.unwrap_or(0))
 }
 
-fn get(database: &redb::Database, key: &str) -> Result<Option<Vec<u8>>, String> {
+fn get(database: &redb::Database, key: &str) -> Result<Option<Vec<u8>>, DiskError> {
     let meta = database.begin_read().map_err(engine)?.open_table(META).map_err(engine)?;
     Ok(meta.get(key).map_err(engine)?.map(|value| value.value().to_vec()))
 }
 
 /// Converts an error of the storage engine to one that operators understand.
-pub(super) fn engine(error: impl Into<redb::Error>) -> String {
+pub(super) fn engine(error: impl Into<redb::Error>) -> DiskError {
     use io::ErrorKind::{InvalidData, UnexpectedEof};
     match error.into() {
         redb::Error::Io(error) if !matches!(error.kind(), InvalidData | UnexpectedEof) => {
-            text(error)
+            failed(error)
         }
-        redb::Error::PreviousIo => "an earlier read or write has failed".to_owned(),
+        redb::Error::PreviousIo => failed("an earlier read or write has failed"),
         other => damaged(other),
     }
 }

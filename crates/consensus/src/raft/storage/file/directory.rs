@@ -23,7 +23,9 @@ use super::database::{self, Database};
 use super::mark::{MARK, Mark, Marker};
 use super::named;
 use crate::model::{Loss, VoterId};
-use crate::raft::storage::disk::{Batch, Change, Opened, Opening, Slot, damaged};
+use crate::raft::storage::disk::{
+    Batch, Change, DiskError, Opened, Opening, Slot, damaged, failed,
+};
 
 pub(super) const DATABASE: &str = "consensus.redb";
 pub(super) const SNAPSHOT: &str = "consensus.snapshot";
@@ -37,18 +39,18 @@ pub(super) struct Files {
     voter: VoterId,
     marker: Marker,
     /// After a failed flush, nobody knows what the file holds, so nothing more is written.
-    failure: Option<String>,
+    failure: Option<DiskError>,
 }
 
 /// A file that is refused stays as it is.
 pub(super) fn open(
     directory: &Path,
     opening: Opening,
-) -> Result<(Files, DirectoryLock, Opened), String> {
+) -> Result<(Files, DirectoryLock, Opened), DiskError> {
     let lock = DirectoryLock::take(&directory.join(LOCK));
-    let lock = lock.map_err(|error| named(directory, LOCK, &text(error)))?;
+    let lock = lock.map_err(|error| named(directory, LOCK, failed(error)))?;
     let (files, opened) =
-        Files::open(directory, opening).map_err(|reason| named(directory, DATABASE, &reason))?;
+        Files::open(directory, opening).map_err(|reason| named(directory, DATABASE, reason))?;
     Ok((files, lock, opened))
 }
 
@@ -57,21 +59,21 @@ impl Files {
         self.database.guard()
     }
 
-    pub(super) fn read(&mut self, range: Range<u64>, batch: Batch) -> Result<Batch, String> {
-        self.database.read(range, batch).map_err(|reason| self.fail(&reason))
+    pub(super) fn read(&mut self, range: Range<u64>, batch: Batch) -> Result<Batch, DiskError> {
+        self.database.read(range, batch).map_err(|reason| self.fail(reason))
     }
 
     /// Without changes, this checks that the file is still usable.
-    pub(super) fn commit(&mut self, changes: &[Change]) -> Result<(), String> {
+    pub(super) fn commit(&mut self, changes: &[Change]) -> Result<(), DiskError> {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
-        self.commit_in_place(changes).map_err(|reason| self.fail(&reason))
+        self.commit_in_place(changes).map_err(|reason| self.fail(reason))
     }
 
-    fn open(directory: &Path, opening: Opening) -> Result<(Files, Opened), String> {
+    fn open(directory: &Path, opening: Opening) -> Result<(Files, Opened), DiskError> {
         let path = directory.join(DATABASE);
-        let was_moved = directory.join(MOVED).try_exists().map_err(text)?;
+        let was_moved = directory.join(MOVED).try_exists().map_err(failed)?;
         let found = if opening.anew { Found::Nothing } else { examine(directory, was_moved)? };
         if found == Found::Copy {
             tracing::warn!(
@@ -84,7 +86,7 @@ impl Files {
         if !matches!(found, Found::Own { .. }) {
             begin(directory, opening.fresh, (found == Found::Copy).then_some(Loss::Copied))?;
         }
-        if_present(fs::remove_file(directory.join(draft(SNAPSHOT)))).map_err(text)?;
+        if_present(fs::remove_file(directory.join(draft(SNAPSHOT)))).map_err(failed)?;
         for file in [DATABASE, SNAPSHOT, MARK].map(|name| directory.join(name)) {
             if let Err(error) = private::restrict(&file) {
                 tracing::warn!("{}: other users may read it: {error}", file.display());
@@ -98,15 +100,15 @@ impl Files {
         let marker =
             Marker::open(directory, Mark { voter: opened.id, commits: database.commits() });
         if was_moved {
-            database.settle(Place::of(&path).map_err(text)?)?;
-            fs::remove_file(directory.join(MOVED)).map_err(text)?;
+            database.settle(Place::of(&path).map_err(failed)?)?;
+            fs::remove_file(directory.join(MOVED)).map_err(failed)?;
         }
         // The last process may have died between a rename and this.
-        sync_folder(directory).map_err(text)?;
+        sync_folder(directory).map_err(failed)?;
         let files = Files {
             directory: directory.to_owned(),
             database,
-            identity: Identity::of(&path).map_err(text)?,
+            identity: Identity::of(&path).map_err(failed)?,
             voter: opened.id,
             marker,
             failure: None,
@@ -114,18 +116,18 @@ impl Files {
         Ok((files, opened))
     }
 
-    fn commit_in_place(&mut self, changes: &[Change]) -> Result<(), String> {
+    fn commit_in_place(&mut self, changes: &[Change]) -> Result<(), DiskError> {
         if !changes.is_empty() {
             self.database.commit(changes)?;
             self.marker.write(Mark { voter: self.voter, commits: self.database.commits() });
         }
-        match self.identity.is_at(&self.directory.join(DATABASE)).map_err(text)? {
+        match self.identity.is_at(&self.directory.join(DATABASE)).map_err(failed)? {
             true => Ok(()),
-            false => Err("the file was deleted or replaced while the voter ran".to_owned()),
+            false => Err(failed("the file was deleted or replaced while the voter ran")),
         }
     }
 
-    fn fail(&mut self, reason: &str) -> String {
+    fn fail(&mut self, reason: DiskError) -> DiskError {
         let failure = named(&self.directory, DATABASE, reason);
         tracing::error!("{failure}");
         self.failure.get_or_insert(failure).clone()
@@ -137,10 +139,6 @@ pub(super) fn replacement(directory: &Path, name: &str) -> io::Result<Replacemen
     Replacement::begin_as(&directory.join(name), &draft(name))
 }
 
-pub(super) fn text(error: io::Error) -> String {
-    error.to_string()
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Found {
     Nothing,
@@ -149,15 +147,15 @@ enum Found {
 }
 
 /// Fails if the database is damaged, or lacks a commit that it has completed.
-fn examine(directory: &Path, was_moved: bool) -> Result<Found, String> {
+fn examine(directory: &Path, was_moved: bool) -> Result<Found, DiskError> {
     let path = directory.join(DATABASE);
     // A file backup can copy the mark later than the database.
     let mark = Mark::read(directory).filter(|_| !was_moved);
-    if if_present(drop_cache(&path)).map_err(text)?.is_none() {
+    if if_present(drop_cache(&path)).map_err(failed)?.is_none() {
         return mark.map_or(Ok(Found::Nothing), |_| Err(damaged("it is missing")));
     }
     let (place, own) = database::inspect(&path)?;
-    if !was_moved && !place.is(Place::of(&path).map_err(text)?) {
+    if !was_moved && !place.is(Place::of(&path).map_err(failed)?) {
         return Ok(Found::Copy);
     }
     let marked = mark.filter(|mark| mark.voter == own.voter).map_or(0, |mark| mark.commits);
@@ -165,7 +163,7 @@ fn examine(directory: &Path, was_moved: bool) -> Result<Found, String> {
 }
 
 /// The engine goes back to the commit before if it cannot read the last one.
-fn check_commits(found: u64, expected: u64) -> Result<(), String> {
+fn check_commits(found: u64, expected: u64) -> Result<(), DiskError> {
     match found < expected {
         true => Err(damaged(format_args!("it has {found} commits, expected {expected}"))),
         false => Ok(()),
@@ -173,18 +171,18 @@ fn check_commits(found: u64, expected: u64) -> Result<(), String> {
 }
 
 /// The database goes first, because a snapshot without it is set aside at the next start too.
-fn begin(directory: &Path, id: VoterId, loss: Option<Loss>) -> Result<(), String> {
+fn begin(directory: &Path, id: VoterId, loss: Option<Loss>) -> Result<(), DiskError> {
     for name in [DATABASE, SNAPSHOT] {
         let renamed = fs::rename(directory.join(name), directory.join(aside(name, id)));
-        if if_present(renamed).map_err(text)?.is_some() {
-            sync_folder(directory).map_err(text)?;
+        if if_present(renamed).map_err(failed)?.is_some() {
+            sync_folder(directory).map_err(failed)?;
         }
     }
     let mut first = vec![Change::set(Slot::Id, &id)];
     first.extend(loss.map(|loss| Change::set(Slot::Loss, &loss)));
-    let new = replacement(directory, DATABASE).map_err(text)?;
+    let new = replacement(directory, DATABASE).map_err(failed)?;
     database::create(new.file(), &first)?;
-    new.finish().map_err(text)
+    new.finish().map_err(failed)
 }
 
 fn aside(name: &str, successor: VoterId) -> String {

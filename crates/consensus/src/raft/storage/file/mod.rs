@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use self::directory::{DATABASE, Files};
 use self::watch::Watched;
-use super::disk::{Batch, CLOSED, Change, Disk, Done, Opened, Opening};
+use super::disk::{Batch, CLOSED, Change, Disk, DiskError, Done, Opened, Opening, failed};
 use crate::cluster::Later;
 use crate::raft::format::Snapshot;
 use crate::raft::runtime::Tasks;
@@ -38,7 +38,7 @@ type Work = Box<dyn FnOnce() + Send>;
 
 enum Job {
     Write(Vec<Change>, Done),
-    Read(Range<u64>, Batch, oneshot::Sender<Result<Batch, String>>),
+    Read(Range<u64>, Batch, oneshot::Sender<Result<Batch, DiskError>>),
     /// The sender is dropped when the files are free.
     Close(oneshot::Sender<()>),
 }
@@ -47,7 +47,7 @@ pub(super) async fn open(
     directory: &Path,
     opening: Opening,
     tasks: &Tasks,
-) -> Result<(Arc<dyn Disk>, Opened), String> {
+) -> Result<(Arc<dyn Disk>, Opened), DiskError> {
     let (jobs, inbox) = mpsc::channel();
     let (long_work, backlog) = mpsc::channel::<Option<Work>>();
     let helper = spawn("tidings-snap", || backlog.into_iter().map_while(|w| w).for_each(|w| w()))?;
@@ -63,7 +63,7 @@ pub(super) async fn open(
             drop((inbox, closed, in_use));
         }
     })?;
-    let gave_up = || named(directory, DATABASE, "the storage engine gave up on it");
+    let gave_up = || named(directory, DATABASE, failed("the storage engine gave up on it"));
     let (opened, guard) = result.await.unwrap_or_else(|_| Err(gave_up()))?;
     let watched = Arc::new(Watched::new(directory, opened.id, guard));
     let disk = FileDisk { directory: directory.to_owned(), watched, jobs, long_work };
@@ -103,32 +103,32 @@ fn end(helper: JoinHandle<()>, long_work: &mpsc::Sender<Option<Work>>, lock: Dir
 
 /// Work for a thread that has ended is dropped with its sender, which wakes the waiting task.
 impl Disk for FileDisk {
-    fn fault(&self, reason: &str) -> String {
-        named(&self.directory, DATABASE, reason)
+    fn fault(&self, error: DiskError) -> DiskError {
+        named(&self.directory, DATABASE, error)
     }
 
     fn write(&self, changes: Vec<Change>, done: Done) {
         if let Err(mpsc::SendError(Job::Write(_, done))) = self.jobs.send(Job::Write(changes, done))
         {
-            done(Err(CLOSED.to_owned()));
+            done(Err(CLOSED.into()));
         }
     }
 
-    fn read(&self, range: Range<u64>, batch: Batch) -> Later<'static, Result<Batch, String>> {
+    fn read(&self, range: Range<u64>, batch: Batch) -> Later<'static, Result<Batch, DiskError>> {
         let (reply, result) = oneshot::channel();
         let _ = self.jobs.send(Job::Read(range, batch, reply));
-        Box::pin(async { result.await.unwrap_or_else(|_| Err(CLOSED.to_owned())) })
+        Box::pin(async { result.await.unwrap_or_else(|_| Err(CLOSED.into())) })
     }
 
-    fn save_snapshot(&self, new: Snapshot) -> Later<'static, Result<(), String>> {
+    fn save_snapshot(&self, new: Snapshot) -> Later<'static, Result<(), DiskError>> {
         self.on_helper(move |files| files.save_snapshot(&new))
     }
 
-    fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, String>> {
+    fn load_snapshot(&self) -> Later<'static, Result<Option<Snapshot>, DiskError>> {
         self.on_helper(Watched::load_snapshot)
     }
 
-    fn next_fault(self: Arc<Self>, pause: Duration) -> Later<'static, String> {
+    fn next_fault(self: Arc<Self>, pause: Duration) -> Later<'static, DiskError> {
         Box::pin(async move {
             let mut unread = Duration::ZERO;
             loop {
@@ -158,22 +158,22 @@ impl Disk for FileDisk {
 impl FileDisk {
     fn on_helper<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Watched) -> Result<T, String> + Send + 'static,
-    ) -> Later<'static, Result<T, String>> {
+        work: impl FnOnce(&Watched) -> Result<T, DiskError> + Send + 'static,
+    ) -> Later<'static, Result<T, DiskError>> {
         let watched = self.watched.clone();
         let result = (self as &dyn Disk).compute(move || work(&watched));
         Box::pin(async { result.await? })
     }
 }
 
-fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, String> {
+fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, DiskError> {
     let span = tracing::Span::current();
     let spawned = thread::Builder::new().name(name.to_owned()).spawn(move || span.in_scope(body));
-    spawned.map_err(|error| format!("cannot start a thread for the Raft log: {error}"))
+    spawned.map_err(|error| failed(format!("cannot start a thread for the Raft log: {error}")))
 }
 
-fn named(directory: &Path, file: &str, reason: &str) -> String {
-    format!("{}: {reason}", directory.join(file).display())
+fn named(directory: &Path, file: &str, error: DiskError) -> DiskError {
+    error.in_file(directory.join(file).display())
 }
 
 /// So that a steady stream of reads cannot delay a commit for long.

@@ -15,10 +15,10 @@ use std::io::{self, Read, Write};
 use std::path::Path;
 
 use super::database::FORMAT;
-use super::directory::{self, SNAPSHOT, text};
+use super::directory::{self, SNAPSHOT};
 use crate::model::VoterId;
 use crate::raft::format::{Checksum, Format, Snapshot, SnapshotData, SnapshotMeta};
-use crate::raft::storage::disk::damaged;
+use crate::raft::storage::disk::{DiskError, damaged, failed};
 use tidings_proto::wire::record::record;
 
 struct Head {
@@ -43,10 +43,10 @@ pub(super) fn save(directory: &Path, voter: VoterId, snapshot: &Snapshot) -> io:
     draft.finish()
 }
 
-pub(super) fn load(directory: &Path, voter: VoterId) -> Result<Option<Snapshot>, String> {
+pub(super) fn load(directory: &Path, voter: VoterId) -> Result<Option<Snapshot>, DiskError> {
     match File::open(directory.join(SNAPSHOT)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        file => read(file.map_err(text)?, voter).map(Some),
+        file => read(file.map_err(failed)?, voter).map(Some),
     }
 }
 
@@ -61,7 +61,7 @@ pub(super) fn sealed(head: &[u8]) -> Vec<u8> {
     [&MAGIC[..], &format, &length, head, blake3::hash(head).as_bytes()].concat()
 }
 
-pub(super) fn read(mut file: impl Read, voter: VoterId) -> Result<Snapshot, String> {
+pub(super) fn read(mut file: impl Read, voter: VoterId) -> Result<Snapshot, DiskError> {
     if take(&mut file)? != *MAGIC {
         return Err(damaged("it is no snapshot"));
     }
@@ -71,7 +71,7 @@ pub(super) fn read(mut file: impl Read, voter: VoterId) -> Result<Snapshot, Stri
         return Err(damaged(format_args!("it has format {format}, expected {FORMAT}")));
     }
     let (length, mut head) = (u32::from_le_bytes(take(&mut file)?), Vec::new());
-    file.by_ref().take(length.into()).read_to_end(&mut head).map_err(text)?;
+    file.by_ref().take(length.into()).read_to_end(&mut head).map_err(failed)?;
     if blake3::hash(&head) != take::<32>(&mut file)? {
         return Err(damaged("its head has the wrong checksum"));
     }
@@ -80,7 +80,7 @@ pub(super) fn read(mut file: impl Read, voter: VoterId) -> Result<Snapshot, Stri
         return Err(damaged(format_args!("it is of the voter {}, expected {voter}", head.voter)));
     }
     let mut state = Vec::new();
-    file.read_to_end(&mut state).map_err(text)?;
+    file.read_to_end(&mut state).map_err(failed)?;
     let data = SnapshotData::new(state);
     if data.checksum() != head.checksum {
         return Err(damaged("its state has the wrong checksum"));
@@ -88,11 +88,11 @@ pub(super) fn read(mut file: impl Read, voter: VoterId) -> Result<Snapshot, Stri
     Ok(Snapshot { meta: head.meta, snapshot: data })
 }
 
-fn take<const N: usize>(file: &mut impl Read) -> Result<[u8; N], String> {
+fn take<const N: usize>(file: &mut impl Read) -> Result<[u8; N], DiskError> {
     let mut bytes = [0; N];
     match file.read_exact(&mut bytes) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Err(damaged("it ends early")),
-        read => read.map(|()| bytes).map_err(text),
+        read => read.map(|()| bytes).map_err(failed),
     }
 }
 

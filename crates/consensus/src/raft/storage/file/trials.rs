@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use super::snapshot;
 use crate::model::{Founding, Loss, VoterId};
 use crate::raft::format::{Entry, EntryId, Format, Snapshot, SnapshotData, SnapshotMeta, Vote};
-use crate::raft::storage::disk::{Batch, decoded, is_damage};
+use crate::raft::storage::disk::{Batch, decoded};
 use tidings_files::Place;
 use tidings_proto::wire::record::{Reader, Wire};
 
@@ -34,7 +34,7 @@ fn value<T: Format + PartialEq + Debug>(data: &[u8]) -> bool {
             true
         }
         Err(error) => {
-            assert!(!is_damage(&error), "the files of a later release would be set aside");
+            assert!(!error.is_damage, "the files of a later release would be set aside");
             false
         }
     }
@@ -64,7 +64,7 @@ fn entries(mut data: &[u8]) -> bool {
 /// No fuzzer finds a checksum, so this also puts the bytes into files that have the right ones.
 fn snapshot_file(data: &[u8]) -> bool {
     for file in [data, &snapshot::sealed(data)] {
-        assert!(snapshot::read(file, VOTER).err().is_none_or(|error| is_damage(&error)));
+        assert!(snapshot::read(file, VOTER).err().is_none_or(|error| error.is_damage));
     }
     let Ok(meta) = SnapshotMeta::read(&mut Reader::new(data)) else { return false };
     let saved = Snapshot { meta, snapshot: SnapshotData::new(data.to_vec()) };
@@ -72,7 +72,7 @@ fn snapshot_file(data: &[u8]) -> bool {
     let found = snapshot::read(&file[..], VOTER).expect("a voter reads what it has written");
     assert_eq!((&found.meta, found.snapshot.bytes()), (&saved.meta, data));
 
-    let is_refused = |file: &[u8], voter| snapshot::read(file, voter).is_err_and(|e| is_damage(&e));
+    let is_refused = |file: &[u8], voter| snapshot::read(file, voter).is_err_and(|e| e.is_damage);
     assert!(is_refused(&file, VoterId(VOTER.0 + 1)), "it is of another voter");
     let [low, high, bit, ..] = saved.snapshot.checksum();
     let at = usize::from(u16::from_le_bytes([low, high])) % file.len();

@@ -66,7 +66,7 @@ impl Running {
 }
 
 async fn open(location: &Location, fresh: u64) -> Result<Store, String> {
-    Store::open(location, VoterId(fresh), &Tasks::new([0; 32], None)).await
+    Ok(Store::open(location, VoterId(fresh), &Tasks::new([0; 32], None)).await?)
 }
 
 pub(crate) async fn empty_log() -> Log {
