@@ -3,6 +3,10 @@
 The trials mostly wait, so all of them run at once, each in namespaces of its own. That takes about
 ten minutes, and needs root, unshare, ip, nft and serf.
 TIDINGS_BIN and SERF_BIN name other binaries.
+
+The agents have no data directory. The trial `bytes` counts IP headers, but not the traffic of the
+idle cluster. It includes the gossiped copies of each verdict, and the votes on who counts for a
+majority, which Serf does not have.
 """
 
 import argparse

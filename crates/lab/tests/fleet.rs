@@ -1,5 +1,5 @@
 //! Runs `scenarios/fleet.toml` at several sizes. With `SOAK=1` and `--nocapture`, the tests print the
-//! figures of `tests/results/fleet-simulated.md`.
+//! figures behind design/protocol/signatures.md#a-simulated-fleet.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! A signed fleet that has been replaced twenty times costs no more than after five times. With
-//! `SOAK=1` and `--nocapture`, the tests print the figures of `tests/results/fleet-simulated.md`.
+//! `SOAK=1` and `--nocapture`, the tests print their figures.
 
 use std::time::Duration;
 

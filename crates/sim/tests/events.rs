@@ -1,6 +1,6 @@
 //! Connected members get every accepted event, and no single member holds up a sender for long.
 //!
-//! With `SOAK=1` and `--nocapture`, this prints the figures of `tests/results/messages.md`.
+//! With `SOAK=1` and `--nocapture`, this prints the times and bytes of the bursts.
 
 use std::time::Duration;
 

@@ -30,7 +30,7 @@ fn run_and_check(workload: Workload, count: u64) -> BatchResults {
     results
 }
 
-/// The shares of scenarios in `bench/churn/results.md`, with room for their error.
+/// The measured shares of scenarios, with room for their error.
 fn usual_share(workload: Workload, excuse: ScenarioExcuse) -> f64 {
     match (workload, excuse) {
         (Workload::Network, ScenarioExcuse::Liar) => 0.055,

@@ -53,7 +53,7 @@ fn verdict(agent: &Agent) -> Value {
     agent.get("/v1/tidings/verdict").json()["cluster"].take()
 }
 
-/// tests/results/verdict.md has the figures of the full size.
+/// With `SOAK=1` and `--nocapture`, this prints the figures of the full size.
 #[test]
 fn the_verdict_is_ok_nine_tenths_of_the_time() {
     let losses = sized(2, 3, 60);

@@ -85,8 +85,8 @@ const RARE: &[&str] = &[
     "takeovers",
 ];
 
-/// The shares of seeds in `tests/results/system.md`, with room for their error. No seed may need an
-/// excuse that is not listed.
+/// The measured shares of seeds, with room for their error. No seed may need an excuse that is not
+/// listed.
 const USUAL_EXCUSES: [(Excuse, f64); 9] = [
     (Excuse::ClockPastLease, 0.007),
     (Excuse::VotersDestroyed, 0.051),
