@@ -1,4 +1,4 @@
-"""The tables of the page."""
+"""Tables of medians and their ranges."""
 
 import math
 import statistics

@@ -1,4 +1,4 @@
-"""Pages of results on which each part of a benchmark replaces its own section."""
+"""Benchmarks whose parts each print a section, and may replace it on a page of results."""
 
 import argparse
 import os
@@ -20,12 +20,16 @@ Part = tuple[str, Callable[[bool], str]]
 
 
 def parse(
-    description: str, parts: Collection[str], *further: argparse.ArgumentParser
+    description: str,
+    parts: Collection[str],
+    *further: argparse.ArgumentParser,
+    has_page: bool = False,
 ) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=description, parents=further)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"some of {', '.join(parts)}")
     output = parser.add_mutually_exclusive_group()
-    output.add_argument("--page", type=Path, help="replaces the sections of these parts there")
+    if has_page:
+        output.add_argument("--page", type=Path, help="replaces the sections of these parts there")
     output.add_argument("--quick", action="store_true", help="only tries it, with few samples")
     options = parser.parse_args()
     if unknown := [part for part in options.parts if part not in parts]:
@@ -37,20 +41,21 @@ def run(
     options: argparse.Namespace,
     head: str,
     parts: Mapping[str, Part],
-    only_printed: Collection[str] = (),
+    recorded: Collection[str] = (),
 ) -> None:
-    """Measures the chosen parts at a high priority, and prints and records each as it ends."""
+    """Measures the chosen parts at a high priority. Only the `recorded` ones go to the page."""
     os.nice(-10)
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]  # requests pile up in an outage
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
+    print(head)
     began = time.monotonic()
     for part in options.parts or parts:
         print(f"{time.monotonic() - began:3.0f} s  {part}", file=sys.stderr)
         title, work = parts[part]
         section = measure(title, partial(work, options.quick))
         print(f"## {section}")
-        if options.page and part not in only_printed:
+        if part in recorded and options.page:
             titles = [title for title, _ in parts.values()]
             replace(CHECKOUT / options.page, head, titles, section)
 

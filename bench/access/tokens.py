@@ -108,22 +108,16 @@ def spread(values: list[float], form: str) -> str:
     return f"{statistics.median(values):{form}} ({min(values):{form}}–{max(values):{form}})"
 
 
-def measure(page: Path | None) -> None:
+def measure() -> None:
     files = make_certificates(Path.cwd())
-    text = f"""# TLS and ACLs
+    print(f"""# TLS and ACLs
 
-Written by `make bench-access`, with {release()}, on loopback and {os.cpu_count()} cores, \
-which the client shares.
+Measured with {release()}, on loopback and {os.cpu_count()} cores, which the client shares.
 Figures are medians, with their range.
-{rates(files)}"""
-    print(text + deletes(files))
-    if page:
-        (CHECKOUT / page).write_text(text)
+{rates(files)}{deletes(files)}""")
 
 
 if __name__ == "__main__":
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--page", type=Path, help="the page to write, relative to the checkout")
-    work = partial(measure, parser.parse_args().page)
+    argparse.ArgumentParser(description=__doc__).parse_args()
     peers.install(["consul", "wrk"])
-    sys.exit(isolated("bench-access", work, on_disk=True))
+    sys.exit(isolated("bench-access", measure, on_disk=True))

@@ -9,14 +9,13 @@ import sys
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
 from crowd import CONFLICTS, EARLY_MEMBERS, FLAGS, LOCKS, TRACED_KEY, Crowd, key, report
 from provenance import release
 
 from tests.dashboard import browser
 from tests.dashboard.tab import Tab
-from tests.harness import CHECKOUT, isolation, peers
+from tests.harness import isolation, peers
 
 LOADS, VIEWERS = 3, 10
 POLL_SECONDS = 2
@@ -118,7 +117,7 @@ def measure(chromium: browser.Browser, crowd: Crowd, seconds: float) -> str:
     return f"""\
 # The dashboard in a large cluster
 
-Written by `make bench-dashboard`, with {release()}. \
+Measured with {release()}. \
 {alive:,} real agents and headless Chromium {version} share a
 machine with {os.cpu_count()} cores, and talk over loopback without encryption.
 The first {min(alive, EARLY_MEMBERS)} agents have one service instance each.
@@ -154,7 +153,6 @@ and again afterwards. CPU time is the scheduler's count, over all threads.
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench/dashboard/run", description=__doc__)
-    parser.add_argument("--page", type=CHECKOUT.joinpath, help="also writes the results there")
     parser.add_argument("--members", type=int, default=1000)
     parser.add_argument("--keys", type=int, default=100_000)
     parser.add_argument("--seconds", type=int, default=20, help="how long the viewers stay")
@@ -170,10 +168,7 @@ def main() -> None:
 def run(options: argparse.Namespace) -> None:
     crowd = Crowd(options.members, options.keys)
     with browser.started() as chromium:
-        page = measure(chromium, crowd, options.seconds)
-    print(page, end="")
-    if options.page:
-        Path(options.page).write_text(page)
+        print(measure(chromium, crowd, options.seconds), end="")
 
 
 if __name__ == "__main__":

@@ -6,26 +6,21 @@ import random
 import statistics
 import sys
 import time
-from pathlib import Path
 
 from provenance import release
 
-from tests.harness import CHECKOUT, isolation, peers, wait_long
+from tests.harness import isolation, peers, wait_long
 from tests.kubernetes.reporter.apiserver import VERSION, ApiServer
 from tests.kubernetes.reporter.cluster import VOTERS, Cluster
 from tests.parts import API_SERVER
 
 NODES = 20
 KILLED, SILENT = "`kill -9`: the port is closed", "the host is silent: its packets are dropped"
-PAGE = """# The Kubernetes reporter
+REPORT = """# The Kubernetes reporter
 
-Written by `make bench-kubernetes`, with {release}: \
-kube-apiserver {version}, {nodes} Nodes with an agent each, and
-three more agents with a \
-[reporter](../../docs/guides/kubernetes.md#report-failed-nodes-to-kubernetes) \
-each, on loopback on a machine
-with {cores} cores. The agents have default timers, and the reporters have the arguments and rights
-of the manifests. No kubelet ran.
+Measured with {release} and kube-apiserver {version}, on loopback and {cores} cores. There are
+{nodes} Nodes with an agent each, and three more agents with a reporter each. The agents have
+default timers, and the reporters have the arguments and rights of the manifests. No kubelet runs.
 
 Each trial takes another agent, at a random moment. The table has the seconds until a read of the
 Node shows `TidingsAgentFailed=True`. The reads are 50 ms apart.
@@ -35,7 +30,7 @@ Node shows `TidingsAgentFailed=True`. The reads are 50 ms apart.
 {rows}
 
 A silent host takes longer by design: it may only be paused, so gossip waits for
-[`pause_tolerated`](../../design/protocol/detection.md#the-deadline), which is 5 s.
+`pause_tolerated`, which is 5 s.
 """
 
 
@@ -55,7 +50,7 @@ def trial(cluster: Cluster, node: str, failure: str) -> float:
     return seconds
 
 
-def measure(trials: dict[str, int], file: Path | None) -> None:
+def measure(trials: dict[str, int]) -> None:
     cluster = Cluster(ApiServer(), NODES)
     nodes = iter(cluster.nodes)
     seconds = {
@@ -66,22 +61,19 @@ def measure(trials: dict[str, int], file: Path | None) -> None:
         f"| {failure} | {len(it)} | {statistics.median(it):.1f} | {max(it):.1f} |"
         for failure, it in seconds.items()
     )
-    page = PAGE.format(
+    report = REPORT.format(
         release=release(), version=VERSION, nodes=NODES, cores=os.cpu_count(), rows=rows
     )
-    print(page)
-    if file:
-        file.write_text(page)
+    print(report)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--page", type=CHECKOUT.joinpath, help="write the results to this file")
     parser.add_argument("--quick", action="store_true", help="only try the script")
     flags = parser.parse_args()
     trials = {KILLED: 3, SILENT: 1} if flags.quick else {KILLED: 13, SILENT: 7}
     peers.install(API_SERVER.split())
-    return isolation.isolated("bench/kubernetes", lambda: measure(trials, flags.page))
+    return isolation.isolated("bench/kubernetes", lambda: measure(trials))
 
 
 if __name__ == "__main__":

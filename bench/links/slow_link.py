@@ -2,6 +2,15 @@
 
 It fetches a megabyte, and then a value of 512 KiB. With `--burst`, the others then write more
 than its link carries. Needs root and /dev/net/tun.
+
+Each agent has a network namespace and the profile `lan`. A program between their tun devices
+delays the packets, and drops those that would wait longer than the queue allows. The trial `plain`
+has no encryption, and `setup` has the encryption, signatures and ACLs of `tidings setup`. In
+`policies`, the megabyte is signed state too: 50 policies.
+
+The columns `time` and `bytes` are multiples of what the data alone needs. The bytes include IP
+headers and all other traffic to the agent. A join lasts from the start of the process until
+`/readyz` succeeds.
 """
 
 import argparse

@@ -1,6 +1,8 @@
 """Counts the instructions that an agent spends on a request, and while it is idle.
 
 Callgrind counts the thread of the port for a request, and all threads for an idle second.
+Each figure is the lowest of its rounds, and varies by up to 3 % between runs. It includes the
+counting for the metrics. It leaves out the kernel, in which Valgrind reads the clock.
 With a second binary, this fails if a request takes over 3 % more than with that one.
 """
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from provenance import release
 from secure_hosts import HTTP_PORT, Member, start_cluster, wait_until_formed
 
-from tests.harness import CHECKOUT, Agent, Failed, call, isolation, network_of, require, wait
+from tests.harness import Agent, Failed, call, isolation, network_of, require, wait
 from tests.harness.access import presenting
 
 MIB = 1 << 20
@@ -45,9 +45,9 @@ Then the second agent is killed, and must start again under its cap.
 Memory is in MiB. *Calculated* is what the second agent shows for the keyspace, and *measured* is \
 the growth of its anonymous resident memory.
 A peak is the highest resident memory of any agent, including its program.
-[The limits](../../design/protocol/state.md#memory) explain where writes stop.
+design/protocol/state.md#memory explains where writes stop.
 
-Measured by `make bench-room` with {release()}, on \
+Measured with {release()}, on \
 {os.cpu_count()} cores that the agents and the clients share.
 
 | cluster | bytes of a value | keys accepted | full after, s | registrations | refused | \
@@ -208,32 +208,26 @@ def measure(agents: list[Member], size: int) -> str:
     return f"| {' | '.join(f'{cell:,.0f}' for cell in [size, keys, *times, *memory])} |"
 
 
-def run(clusters: list[str], sizes: list[int], page: Path | None) -> None:
-    lines = [INTRODUCTION]
+def run(clusters: list[str], sizes: list[int]) -> None:
     print(INTRODUCTION)
     for row, (cluster, size) in enumerate(itertools.product(clusters, sizes)):
         folder = Path(f"{cluster}{row}").resolve()
         agents = start(cluster, folder)
-        lines.append(f"| `{cluster}` {measure(agents, size)}")
-        print(lines[-1])
+        print(f"| `{cluster}` {measure(agents, size)}")
 
         for agent in agents:
             agent.close()
         shutil.rmtree(folder)
 
-    if page:
-        page.write_text("\n".join(lines) + "\n")
-
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("sizes", nargs="*", type=int, default=SIZES, help="bytes of a value")
-    parser.add_argument("--page", type=CHECKOUT.joinpath)
     parser.add_argument("--only", choices=CLUSTERS, help="one kind of cluster")
     options = parser.parse_args()
 
     clusters = [options.only] if options.only else CLUSTERS
-    run_all = partial(run, clusters, options.sizes, options.page)
+    run_all = partial(run, clusters, options.sizes)
     sys.exit(isolation.isolated("room", run_all, on_disk=True))
 
 

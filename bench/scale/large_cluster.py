@@ -154,10 +154,10 @@ PARTS = {str(size): (f"Among {size:,} members", partial(section, size)) for size
 
 
 def run(options: argparse.Namespace) -> None:
-    sections.run(options, HEAD, PARTS)
+    sections.run(options, HEAD, PARTS, recorded=PARTS)
 
 
 if __name__ == "__main__":
-    chosen = sections.parse(__doc__, PARTS)
+    chosen = sections.parse(__doc__, PARTS, has_page=True)
     name = "-".join(["bench-scale", *chosen.parts])
     sys.exit(isolated(name, lambda: run(chosen), on_disk=True))

@@ -32,11 +32,11 @@ PARTS: dict[str, tuple[str, Work]] = {
 HEAD = f"""\
 # Sessions in the store
 
-`make bench-sessions` writes this page. A session is a key of 20 bytes with a lifetime, and a value
-of 500 bytes that hardly compresses. Servers and clients share one machine, its loopback and its
-disk, and the clients verify every reply. Each member of Tidings is also a voter, encrypts its
-traffic and requires signatures. The Redis port has no TLS. Kvrocks {KVROCKS_VERSION} has one node,
-and flushes each write. Both have their default caches.
+A session is a key of 20 bytes with a lifetime, and a value of 500 bytes that hardly compresses.
+Servers and clients share one machine, its loopback and its disk, and the clients verify every
+reply. Each member of Tidings is also a voter, encrypts its traffic and requires signatures. The
+Redis port has no TLS. Kvrocks {KVROCKS_VERSION} has one node, and flushes each write. Both have
+their default caches.
 
 Bytes read are `rchar` of the whole process. So they include compactions, the search for dead space,
 and what the kernel has cached; for Kvrocks also the requests. Bytes written are `write_bytes`.

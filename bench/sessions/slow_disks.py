@@ -34,7 +34,7 @@ Each store has {keys:,} sessions, and restarts to empty its caches. Then each `p
 takes {READ_MS} ms more, and {COLD_READERS} clients read random sessions without a pause. At the
 same node, {CLIENTS} others each read one cached session, {CACHED_RATE} times a second in all. The
 first second has a row of its own, because Tidings learns from a slow read that it should
-[use other threads](../../design/store.md#cold-reads). The rows below it cover the next {seconds} s.
+use other threads. The rows below it cover the next {seconds} s.
 Times are the median and, in parentheses, the 99th percentile."""
 
 

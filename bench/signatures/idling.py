@@ -115,8 +115,7 @@ Both clusters run at the same time. Each agent has one service, one open watch a
 directory. The {first} begin when all agents list all services; in them, most pairs of agents meet
 and agree on their key. The {plan.windows} settled windows of {plan.window_seconds} s begin
 {plan.settle_seconds} s after the joins. nftables counts the bytes of UDP and TCP with their IP
-headers, without HTTP. [The comparison with Serf](../cluster/results.md) has the whole memory of \
-an idle agent.
+headers, without HTTP. The comparison with Serf has the whole memory of an idle agent.
 
 Alarms, with the number of agents that logged them: {named(off.alarms)} with `off`, and
 {named(require.alarms)} with `require`.

@@ -106,7 +106,7 @@ def section(quick: bool, faults: Faults) -> str:
 `require` takes {to_off:.2f} times as long as `off`, and {to_serf:.2f} times as long as Serf.
 
 The systems take turns, each time with new agents that have no service and no data directory. As in
-experiment [e1](../README.md#what-is-compared), the agents start alone, and then all are
+experiment e1 of the comparison with Serf, the agents start alone, and then all are
 ordered to join the first one. CPU time and failures count from that order until {TAIL_SECONDS} s
 after the last agent lists all. A run over {LIMIT_SECONDS} s is left out of the times. All agents
 share the cores of one machine, so with one agent on each host, their signature checks would run in

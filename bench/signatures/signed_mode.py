@@ -20,13 +20,10 @@ PARTS: dict[str, tuple[str, Callable[[bool, Faults], str]]] = {
     "idle": ("An idle cluster", idling.section),
     "join": ("Joining at once", joining.section),
 }
-ONLY_PRINTED = {"revoke", "migrate"}
 HEAD = """\
 # What signatures cost
 
-`make bench-signatures` writes this page. It runs real agents with
-[signatures](../../docs/operating/certificates.md) on one machine, each cluster in a network of \
-its own,
+Real agents with signatures run on one machine, each cluster in a network of its own,
 which has no latency unless a section says so. All agents have a keyring and the profile `lan`.
 A cell with a range shows the median (minimum–maximum). CPU time is the scheduler's count over all
 threads.
@@ -35,6 +32,7 @@ threads.
 
 def main() -> int:
     options, faults = sections.parse(__doc__, PARTS), Faults()
+    print(HEAD, flush=True)
     for part in options.parts or PARTS:
         try:
             title, work = PARTS[part]
@@ -44,9 +42,6 @@ def main() -> int:
             faults.found = True
             continue
         print(f"## {section}", flush=True)
-        if options.page and part not in ONLY_PRINTED:
-            titles = [title for title, _ in PARTS.values()]
-            sections.replace(options.page, HEAD, titles, section)
     return 1 if faults.found else 0
 
 

@@ -22,22 +22,24 @@ PARTS = {
     "flood": ("A flood from another site", flooded_gateway.section),
     "scale": ("A hundred sites", many_sites.section),
 }
-ONLY_PRINTED = PARTS.keys() - {"scale"}
 HEAD = f"""\
 # Sites with real agents
 
-`make bench-sites` writes this page. Each [site](../../docs/guides/sites.md) is a network \
-namespace on one
-machine. The round trip between any two takes {ROUND_TRIP * 1000:.0f} ms, without loss or a limit of
+Each site is a network namespace on one machine.
+The round trip between any two takes {ROUND_TRIP * 1000:.0f} ms, without loss or a limit of
 bandwidth. Bytes include the IP headers, and all traffic between all sites in both directions.
 A cell with a range shows the median (minimum–maximum).
 
 Tidings encrypts all traffic between agents. Data directories are in memory, and all programs run
 at nice -10.
+
+Unless a part says otherwise, it has three sites with three gateways and one ordinary member each,
+whose instances are on external nodes. Consul has three servers and one client in each datacenter,
+with `raft_multiplier = 1` and encrypted gossip.
 """
 
 
 if __name__ == "__main__":
     chosen = sections.parse(__doc__, PARTS)
     peers.install(["consul", "wrk"])
-    sys.exit(isolated("bench-sites", lambda: sections.run(chosen, HEAD, PARTS, ONLY_PRINTED)))
+    sys.exit(isolated("bench-sites", lambda: sections.run(chosen, HEAD, PARTS)))

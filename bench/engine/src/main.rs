@@ -1,4 +1,4 @@
-//! Tests the files of the store with kills, measures their costs, and prints the results page.
+//! Tests the files of the store with kills, measures their costs, and prints the results.
 
 mod costs;
 mod kills;
@@ -28,20 +28,19 @@ const QUICK: Size = Size { batches: 800, kills: 6, compared_batches: 40, grown_k
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     let result = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => page(&FULL).map(|page| print!("{page}")),
-        ["--quick"] => page(&QUICK).map(|page| print!("{page}")),
-        ["--page", file] => page(&FULL).and_then(|page| fs::write(file, page)),
+        [] => report(&FULL).map(|text| print!("{text}")),
+        ["--quick"] => report(&QUICK).map(|text| print!("{text}")),
         ["write", dir, batches] if let Ok(batches) = batches.parse() => {
             kills::write(Path::new(dir), batches)
         }
-        _ => Err(io::Error::other("usage: bench/engine/run [--quick | --page FILE]")),
+        _ => Err(io::Error::other("usage: bench/engine/run [--quick]")),
     };
     result
         .inspect_err(|error| eprintln!("{error}"))
         .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
-fn page(size: &Size) -> io::Result<String> {
+fn report(size: &Size) -> io::Result<String> {
     let scratch = || tempfile::tempdir_in("/var/tmp");
     eprintln!("writing {} keys", size.grown_keys);
     let growth = memory(size, costs::growth(scratch()?.path(), size.grown_keys)?);
@@ -63,7 +62,7 @@ fn head() -> io::Result<String> {
     Ok(format!(
         "# The storage engine of the store
 
-Written by `make bench-engine` ([how](../README.md)), with Tidings {version}. Do not edit this page by hand. The machine had {cores} cores
+Measured with Tidings {version}. The machine had {cores} cores
 ({model}) and a load average of {load}. Rates and times suffer from other load; counts and bytes do not.
 
 The store keeps its records with fjall 3. Here a process writes through the store's own `disk` module, in batches of {BATCH_WRITES}
@@ -81,7 +80,7 @@ fn safety(outcome: &Outcome) -> String {
     format!(
         "## Kills
 
-No acknowledged record was missing, no deleted one came back, and no batch was torn. Any of these ends the run without a page.
+No acknowledged record was missing, no deleted one came back, and no batch was torn. Any of these ends the run with an error.
 
 | | |
 |---|--:|

@@ -1,5 +1,5 @@
 //! Runs a comparison with another library: reads the command line, prints each row as a line of
-//! JSON, and writes the results page.
+//! JSON, and ends with the method and a table on stderr.
 
 mod row;
 mod sample;
@@ -19,7 +19,7 @@ pub struct Comparison {
     pub parts: &'static [&'static str],
     pub measure: Measure,
     pub statistic: Statistic,
-    /// The results page, up to the first row of its table. `{version}` stands for [`version`].
+    /// The method, up to the first row of the table. `{version}` stands for [`version`].
     pub head: &'static str,
 }
 
@@ -33,16 +33,12 @@ pub fn version() -> &'static str {
 impl Comparison {
     /// Fails if a bar is missed.
     pub fn run(&self) -> ExitCode {
-        let (mut quick, mut page, mut parts) = (false, None, self.parts.to_vec());
+        let (mut quick, mut parts) = (false, self.parts.to_vec());
         let mut args = std::env::args().skip(1);
         while let Some(arg) = args.next() {
             match arg.as_str() {
                 "quick" => quick = true,
                 "full" => quick = false,
-                "--page" => match args.next() {
-                    Some(file) => page = Some(file),
-                    None => return self.misuse("--page: expected a file"),
-                },
                 "--only" => match args.next().and_then(|a| self.parts.iter().find(|p| **p == a)) {
                     Some(&part) => parts = vec![part],
                     None => return self.misuse(&format!("--only: expected one of {parts:?}")),
@@ -61,12 +57,7 @@ impl Comparison {
                 rows.push(row);
             });
         }
-        if let Some(file) = page
-            && let Err(error) = std::fs::write(&file, self.page(&rows))
-        {
-            eprintln!("{file}: {error}");
-            return ExitCode::FAILURE;
-        }
+        eprintln!("\n{}", self.table(&rows));
         let missed = rows.iter().filter(|row| row.passes(self.statistic) == Some(false)).count();
         eprintln!("{} rows, {missed} bars missed", rows.len());
         if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -78,11 +69,11 @@ impl Comparison {
     }
 
     fn usage(&self) -> String {
-        format!("usage: {} [quick|full] [--only PART] [--page FILE]", self.command)
+        format!("usage: {} [quick|full] [--only PART]", self.command)
     }
 
-    fn page(&self, rows: &[Row]) -> String {
+    fn table(&self, rows: &[Row]) -> String {
         let head = self.head.replace("{version}", version());
-        rows.iter().fold(head, |page, row| page + &row.markdown(self.statistic))
+        rows.iter().fold(head, |table, row| table + &row.markdown(self.statistic))
     }
 }
