@@ -3,7 +3,7 @@
 .PHONY: check test test-core test-changed coverage test-integrations test-quic test-clients soak soak-tests soak-consensus soak-models soak-store soak-troubles fuzz
 .PHONY: verify check-format check-clippy check-features check-docs check-api check-examples check-python check-loads check-portable check-fuzz check-bench check-dependencies check-workflows
 .PHONY: test-agent test-disks test-essential test-machine test-suites test-packaging previous-release
-.PHONY: soak-year bench bench-readme reconcile predict results results-store
+.PHONY: soak-year bench bench-figures reconcile predict results results-store
 
 export CARGO ?= cargo
 # Without MAKEFLAGS, cargo does not look for the job server of make.
@@ -175,16 +175,11 @@ fix:                        ## formats and applies what clippy can
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 
-# Rewrites the results page and the README, also after a missed target. bench/run builds the agent
-# unless TIDINGS_BIN names one.
-BESIDE_SERF = ./bench/run $(1) --only "$(ONLY)" --page bench/cluster/results.md; status=$$?; \
-	REWRITE=1 $(CARGO) test --locked -p tidings-tidy readme:: && exit $$status
-
 bench:                      ## compares real clusters of Serf and Tidings, in three to four hours (needs root, serf, nft)
-	$(call BESIDE_SERF,full)
+	./bench/run full --only "$(ONLY)"
 
-bench-readme:               ## measures the rows of the README's comparison again, in about fifteen minutes
-	$(call BESIDE_SERF,readme)
+bench-figures: $(if $(TIDINGS_BIN),,build) ## measures all figures that the README and the manual cite, in about an hour (needs root)
+	./bench/run-figures $(ONLY)
 
 # `bench/run --names` lists the names, and `make help` does too.
 bench-%:

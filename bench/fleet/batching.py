@@ -25,7 +25,7 @@ def section(quick: bool) -> str:
     return f"""{figures}
 
 Each column is a cluster of {size} agents with that value of `batch`, of which {BATCHES[0]} is the
-default. The instances, the watchers and the trials are those of the first section while flapping: a
+default. The instances, the watchers and the trials are those of the part `health` while flapping: a
 tenth of all checks change every {FLAP_SECONDS} s.
 """
 

@@ -1,4 +1,4 @@
-"""The part `proxy`: how soon Traefik drops the instances of hosts that vanish."""
+"""The parts `proxy` and `small`: how soon Traefik drops the instances of hosts that vanish."""
 
 import json
 import random
@@ -17,18 +17,27 @@ from tests.harness import Process, network_of, peers, request, wait_long
 API = "127.0.0.1:8081"
 SAMPLE_SECONDS = 0.05
 # The hosts, those that offer the service, and those that vanish.
-CASES = {
+Case = tuple[int, int, int]
+ONE_OF_SEVEN = {"one dead host of seven": (7, 4, 1)}
+SMALL = {
     "one dead host of five": (5, 5, 1),
-    "one dead host of seven": (7, 4, 1),
     "two dead hosts of five": (5, 5, 2),
     "four dead hosts of eight": (8, 8, 4),
 }
 
 
-def section(quick: bool) -> str:
+def one(quick: bool) -> str:
+    return section(ONE_OF_SEVEN, "Four of the seven hosts offer a service.", quick)
+
+
+def in_small(quick: bool) -> str:
+    return section(SMALL, "All hosts offer a service.", quick)
+
+
+def section(cases: Mapping[str, Case], setting: str, quick: bool) -> str:
     trials = 1 if quick else 5
     figures = Figures(*DAYS)
-    for case, (size, offering, dead) in CASES.items():
+    for case, (size, offering, dead) in cases.items():
         for system in DAYS:
             with day_of(system, f"proxy{dead}of{size}", size, offering) as day:
                 traefik = start_traefik(day.observer)
@@ -41,11 +50,11 @@ def section(quick: bool) -> str:
 
     return f"""{figures}
 
-Four of the seven hosts offer a service, and all hosts of the other clusters. A host that vanishes
-is killed, and its packets are dropped. It is never one of the three servers. Traefik has
-`watch: true` and otherwise its defaults, and uses the agent of a server. The time runs until the
-last dead instance is gone from Traefik's servers, or from that agent's answer to `?passing`. Each
-case has {trials} trials, and the agents have the settings of the ordinary day.
+{setting} A host that vanishes is killed, and its packets are dropped. It is never one of the three
+servers. Traefik has `watch: true` and otherwise its defaults, and uses the agent of a server. The
+time runs until the last dead instance is gone from Traefik's servers, or from that agent's answer
+to `?passing`. Each case has {trials} trials. Agents of both systems restart without leaving, and
+Tidings has `refused_wait = "5s"`.
 """
 
 

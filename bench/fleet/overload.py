@@ -44,8 +44,8 @@ def slow(quick: bool) -> str:
 
     return f"""{figures}
 
-{size} agents start as above. Slow probes have a `probe_period` of {SLOW_PROBES["probe_period"]} and
-a `probe_timeout` of {SLOW_PROBES["probe_timeout"]}.
+{size} agents start as in the part `start`. Slow probes have a `probe_period` of
+{SLOW_PROBES["probe_period"]} and a `probe_timeout` of {SLOW_PROBES["probe_timeout"]}.
 """
 
 

@@ -24,7 +24,8 @@ from tests.harness.isolation import isolated
 PARTS = {
     "health": ("A failed check, beside Consul", failing_checks.section),
     "batch": ("Longer batches", batching.section),
-    "proxy": ("Dead hosts in Traefik, beside Consul", dead_hosts.section),
+    "proxy": ("A dead host in Traefik, beside Consul", dead_hosts.one),
+    "small": ("Dead hosts of small clusters in Traefik, beside Consul", dead_hosts.in_small),
     "most": ("Traefik at an agent that loses most members, beside Consul", most_hosts.section),
     "day": ("An ordinary day, beside Consul", ordinary_day.section),
     "start": ("A cold start, beside Consul", cold_start.section),
@@ -39,6 +40,7 @@ PARTS = {
     "tokens": ("One more token", many_records.tokens),
     "deleted": ("The memory of a deleted token", deleted_tokens.section),
 }
+RECORDED = {"health", "proxy", "zones", "memory"}
 HEAD = """\
 # A secure fleet with real agents
 
@@ -56,7 +58,7 @@ shows the median (minimum–maximum).
 
 def run(options: argparse.Namespace) -> None:
     router.create()
-    sections.run(options, HEAD, PARTS, recorded=PARTS)
+    sections.run(options, HEAD, PARTS, RECORDED)
 
 
 if __name__ == "__main__":

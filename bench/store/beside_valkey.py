@@ -5,6 +5,7 @@ import os
 import random
 import re
 import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -98,6 +99,23 @@ own thread.
 """
 
 
+def pipelines(_plan: Plan, _root: Path, _stack: ExitStack) -> str:
+    """The script starts itself again in namespaces, so it needs a process of its own."""
+    script = Path(__file__).with_name("pipelines.py")
+    table = subprocess.check_output([sys.executable, "-B", script], text=True)
+    return f"""\
+{table}
+`bench/store/pipelines.py` uses one connection to one of three members. Valkey is one process with \
+`appendfsync always`.
+Each command of a pipeline has a key of its own. The times are medians of seven pipelines, or of \
+five scans.
+
+Unlike `INCR`, a script [first runs on another thread](../../design/redis.md#scripts), on the \
+agent's own copies of its keys.
+The slowest script and the large flush come from one run each.
+"""
+
+
 def fail_one(store: Store, how: str, turn: int) -> Result:
     others = list(store.entrances())
     victim = others.pop(turn % len(others))
@@ -181,6 +199,10 @@ no disk and no replica.
 The keys are written in pipelines, and RSS is read after a further {2 * plan.round_seconds} s of \
 random reads. RSS leaves out the kernel's
 page cache, which holds the files of Tidings here. Where they do not fit, reads wait for the disk.
+
+Under a light load, a member grows until its cache of recent records is full, which can take more \
+than an hour.
+A lower memory limit gives [smaller caches](../../design/protocol/state.md#memory).
 """
 
 
@@ -214,12 +236,13 @@ PARTS = {
     "recovering": ("Failover with large values, and a restart", recovering),
     "rates": ("Writes and reads", rates),
     "width": ("The cost of each command", width),
+    "pipelines": ("Pipelines, scripts and flushes", pipelines),
     "kill": ("After a node fails", kills),
     "memory": ("Memory", memory),
     "balance": ("Balance and joins", balance),
     "joins": ("The traffic of joins and removals", joins),
 }
-ONLY_PRINTED = {"rates", "balance"}
+RECORDED = {"equals", "width", "pipelines", "kill", "memory"}
 
 
 def page(old: str, measured: dict[str, str]) -> str:
@@ -266,7 +289,7 @@ def main() -> None:
             text = measure(QUICK if options.quick else FULL, root, stack)
         text += f"\nMeasured with {release()}.\n"
         print(f"## {title}\n\n{text}", flush=True)
-        if options.page and name not in ONLY_PRINTED:
+        if options.page and name in RECORDED:
             old = options.page.read_text() if options.page.exists() else ""
             options.page.write_text(page(old, {title: text}))
     if FAULTY:

@@ -1,6 +1,6 @@
 """Times pipelines, a script beside two writers, and a small flush, on Tidings and on Valkey.
 
-Run it in the checkout: `PYTHONPATH=$PWD TIDINGS_BIN=PROGRAM python3 bench/store/pipelines.py`.
+Start it with `bench/run store pipelines`. It needs root.
 """
 
 import json

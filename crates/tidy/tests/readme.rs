@@ -111,27 +111,6 @@ const DISCOVERY: &[Figure] = &[
         shown: Shown::InManual,
     },
     Figure {
-        says: "a day of restarts and failures: instance-seconds with a dead backend offered",
-        page: "fleet",
-        peer: "Consul",
-        cells: Cells::Columns("**all of these**: dead offered", [0, 1]),
-        shown: Shown::InManual,
-    },
-    Figure {
-        says: "the same day: instance-seconds with a healthy backend hidden",
-        page: "fleet",
-        peer: "Consul",
-        cells: Cells::Columns("**all of these**: healthy hidden", [0, 1]),
-        shown: Shown::InManual,
-    },
-    Figure {
-        says: "Traefik drops eight dead hosts of twelve beside a leader, s",
-        page: "fleet",
-        peer: "Consul",
-        cells: Cells::Columns("most hosts vanish: gone from Traefik, s", [0, 1]),
-        shown: Shown::InManual,
-    },
-    Figure {
         says: "service lookups per second",
         page: "discovery",
         peer: "Consul",
