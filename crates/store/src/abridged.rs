@@ -127,6 +127,14 @@ mod tests {
     }
 
     #[test]
+    fn both_forms_name_their_keys() {
+        let (pending, abridged) = renewal_of(&session(2));
+        for batch in [pending.batch, abridged.batch] {
+            assert_eq!(Batch::decode_keys(&batch).unwrap(), [Bytes::from(&b"key"[..])]);
+        }
+    }
+
+    #[test]
     fn a_damaged_message_restores_the_same_batch_or_none() {
         let (pending, abridged) = renewal_of(&session(2));
         let mut rng = Rng::from_u64(1);

@@ -226,6 +226,18 @@ impl Batch {
         nested(from, "the receipts")?;
         Ok((changes, Mark::read(from)?))
     }
+
+    /// The keys of the changes. Their records, which may be long, are skipped.
+    pub(crate) fn decode_keys(bytes: &[u8]) -> Decoded<Vec<Bytes>> {
+        struct Changed {
+            key: Bytes,
+        }
+        record!(Changed { key });
+
+        let from = &mut Reader::new(bytes);
+        check_version(from)?;
+        Ok(Vec::<Changed>::read(from)?.into_iter().map(|change| change.key).collect())
+    }
 }
 
 impl Wire for Batch {

@@ -134,9 +134,7 @@ impl Written {
         match self {
             Written::Key(key) => vec![key],
             Written::Keys(keys) => keys,
-            Written::Batch(bytes) => {
-                keys_of(&Batch::decode(&bytes).expect("this node has encoded it").changes)
-            }
+            Written::Batch(bytes) => Batch::decode_keys(&bytes).expect("this node has encoded it"),
         }
     }
 }

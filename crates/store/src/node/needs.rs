@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use tidings_proto::Time;
-use tidings_proto::wire::record::{Bytes, Wire};
+use tidings_proto::wire::record::Bytes;
 
 use super::answering::{PAGE_BYTES, PAGE_RECORDS_MAX, WALK};
 use super::fetching::Waiter;
@@ -215,7 +215,7 @@ impl Needs<'_> {
             // The decision, after which the batch is written, is no call and cannot be parked.
             Motion::Accept(Pending { batch, .. })
             | Motion::AcceptAbridged(Abridged { batch, .. }) => {
-                Batch::decode(batch).iter().for_each(|batch| self.changes(&batch.changes));
+                Batch::decode_keys(batch).iter().flatten().for_each(|key| self.write(key));
             }
             Motion::Write { changes, .. } => return self.changes(changes),
         }
