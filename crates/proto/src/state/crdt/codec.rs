@@ -76,7 +76,9 @@ pub(super) fn read_survivors(
                 if events.last().is_some_and(|last| last >= dot) {
                     return Err(DecodeError::Invalid("events"));
                 }
-                events.insert(dot, r.bytes(VALUE_BYTES_MAX, "event value")?.into());
+                // Each element of a set has an empty value, and the default needs no allocation.
+                let value = r.bytes(VALUE_BYTES_MAX, "event value")?;
+                events.insert(dot, if value.is_empty() { Arc::default() } else { value.into() });
             }
             Ok(Survivors::Events(events))
         }
