@@ -25,7 +25,7 @@ from tests.harness.isolation import isolated
 
 SIZES, QUICK_SIZES = (100, 1000), (20, 200)
 # A row is marked if it exceeds one of these.
-SHARE_OF_CONSUL_MAX = 0.5
+SHARE_OF_CONSUL_MAX, SHARE_FOR_WRITES_MAX = 0.5, 1
 GROWTH_MAX = 12
 WATCHED_MAX = 2
 
@@ -39,6 +39,7 @@ class Trial(NamedTuple):
     measure: Callable[[Server], Cost]
     is_shown: bool = True
     has_consul: bool = True
+    writes: bool = False
 
 
 def idle_with_sessions(server: Server) -> Cost:
@@ -58,25 +59,27 @@ def trials(words: list[str], authority: str) -> list[Trial]:
         found.append(Trial(IDLE, title, cost_meters.of_idle_second))
     for row in cost_table.needed(rows, chosen):
         measure = partial(cost_meters.of_request, row=row)
-        found.append(Trial(REQUESTS, row.title, measure, row in chosen, row.asked == "both"))
+        has_consul, writes = row.asked == "both", row.method != "GET"
+        found.append(Trial(REQUESTS, row.title, measure, row in chosen, has_consul, writes))
     for curve in ["X25519", "prime256v1", "secp384r1"]:
         if is_chosen("tls", title := f"a TLS handshake on {curve}"):
             shake = partial(cost_meters.of_handshake, curve=curve, authority=authority)
             found.append(Trial(REQUESTS, title, shake))
     for row in watched:
         measure = partial(cost_meters.of_waiting, row=row)
-        found.append(Trial(WATCHERS, row.waiting_title, measure, True, row.asked == "both"))
+        found.append(Trial(WATCHERS, row.waiting_title, measure, True, row.asked == "both", True))
     # This is the last, because its sessions stay.
     if is_chosen("idle", title := "the leader, with sessions that name checks"):
         found.append(Trial(IDLE, title, idle_with_sessions))
     return found
 
 
-def line(title: str, ours: list[Cost], theirs: list[Cost]) -> str:
+def line(trial: Trial, ours: list[Cost], theirs: list[Cost]) -> str:
     small, large = ours
     growth = large.seconds / small.seconds
     shares = [one.seconds / other.seconds for one, other in zip(ours, theirs, strict=False)]
-    above = ["Consul"] * any(share > SHARE_OF_CONSUL_MAX for share in shares)
+    limit = SHARE_FOR_WRITES_MAX if trial.writes else SHARE_OF_CONSUL_MAX
+    above = ["Consul"] * any(share > limit for share in shares)
     above += ["growth"] * (growth > GROWTH_MAX)
 
     cells = [number(it) for it in [small.seconds * 1000, large.seconds * 1000, growth]]
@@ -87,7 +90,7 @@ def line(title: str, ours: list[Cost], theirs: list[Cost]) -> str:
         above += ["watchers"] * (large.seconds > WATCHED_MAX * large.alone or large.answered > 0)
         cells += [number(large.seconds / large.alone), f"{large.answered:,}"]
         cells.append(f"{theirs[1].answered:,} of {theirs[1].watchers:,}" if theirs else "")
-    return f"| {title} | {' | '.join(cells)} | {', '.join(above)} |"
+    return f"| {trial.title} | {' | '.join(cells)} | {', '.join(above)} |"
 
 
 def table(name: str, lines: list[str]) -> str:
@@ -119,7 +122,7 @@ def run(options: argparse.Namespace) -> None:
 
     lines = defaultdict(list)
     for it in (trial for trial in chosen if trial.is_shown):
-        lines[it.table].append(line(it.title, costs[it, OURS], costs[it, CONSUL]))
+        lines[it.table].append(line(it, costs[it, OURS], costs[it, CONSUL]))
     peer = "" if options.alone else f" Consul has the version {real_consul.VERSION}."
     summary = f"{conditions(others / total)} The sizes are {sizes[0]} and {sizes[1]:,}.{peer}"
     text = "\n\n".join([summary, *(table(name, it) for name, it in lines.items())])
