@@ -67,3 +67,11 @@ def change_keys(user: User, tab: Tab, agent: Agent) -> None:
     tab.click("button", "Save")
     tab.sees("Saved.")
     tab.require(stored("motto") == (200, "edited"), "a write token has not changed the key")
+
+    # The next token may not have had the right to read the replaced text.
+    request(agent.http, "PUT", "/v1/kv/motto", "replaced", HEADERS)
+    tab.sees("The key no longer has the text that you saved.")
+    change_token(tab, READ_TOKEN)
+    change_token(tab, WRITE_TOKEN)
+    holds(tab, "replaced")
+    tab.sees("Save", without="Bring my text back")

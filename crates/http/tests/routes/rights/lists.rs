@@ -83,6 +83,25 @@ fn kept_lookups_go_only_to_callers_with_the_same_view() {
 }
 
 #[test]
+fn a_filter_does_not_show_whether_a_hidden_service_fits_it() {
+    let agent = Agent::start_with_acl("a", "deny", &[]);
+    put(&agent, "agent/service/register", r#"{"Name":"vault","Check":{"TTL":"1h"}}"#);
+    let token = agent.token_with(&rules("service web read, node_prefix * read"));
+
+    for target in ["services?filter=Service", "checks?filter=ServiceName"] {
+        for guess in ["vault", "other"] {
+            let path = format!("/v1/agent/{target}%3D%3D{guess}");
+            let answer = agent.request_as(&token, "GET", &path, b"");
+            assert_eq!(
+                (answer.json(), answer.header(FILTERED)),
+                (json!({}), Some("true")),
+                "{path}"
+            );
+        }
+    }
+}
+
+#[test]
 fn pages_of_keys_pass_over_forbidden_ones() {
     let Estate { agent, .. } = &Estate::new("deny");
     let token = agent.token_with(&rules(NARROW));
