@@ -45,6 +45,11 @@ pub(super) async fn members(
 ) -> Result<Response, ApiError> {
     let (page, status, zone) = (Page::parse(&query)?, wanted_status(&query)?, query.text("zone"));
     if query.has("external") {
+        if status.is_some() || zone.is_some() {
+            return Err(ApiError::bad(
+                "external: expected no status or zone, which only members have",
+            ));
+        }
         return external_nodes(&app, &caller, &page, &query);
     }
     let is_found = |member: &&Member| {

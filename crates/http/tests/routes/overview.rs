@@ -184,6 +184,9 @@ fn external_nodes_are_listed_and_explained_only_on_request() {
     assert_eq!(names("external"), json!(["db-host", "cache-host"]));
     assert_eq!(names("external&search=CACHE-host.t"), json!(["cache-host"]));
     assert_eq!(get(&a, "overview")["failing_checks"]["nodes"], 1);
+    for of_members in ["status=failed", "zone="] {
+        assert_eq!(a.get(&format!("/v1/tidings/members?external&{of_members}")).status, 400);
+    }
 
     assert_eq!(a.get("/v1/tidings/why/db-host").status, 404);
     let node = get(&a, "why/db-host?external");
