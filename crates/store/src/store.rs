@@ -15,7 +15,7 @@ use crate::io::{
 };
 use crate::limits::REQUESTS_MAX;
 use crate::message::Answer;
-use crate::node::{Node, Shared, Task, TaskId, drain};
+use crate::node::{Node, Shared, Task, TaskId, drain, reservation_of};
 use crate::record::Encoded;
 use crate::ring::{Ring, StoreId};
 use crate::upkeep::{
@@ -214,12 +214,14 @@ async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool
     // A survey is for people, who would rather see a member as silent than wait for it.
     let soon = task.now() + 2 * { task.node().config.patience };
     let is_request = !matches!(command, Command::Survey | Command::Drain | Command::Glance(_));
+    let (bytes, timeout) = (reservation_of(&command), task.node().config.timeout);
+    let is_admitted = !is_busy && task.reserve(bytes, began + timeout / 2).await;
     let result = match command {
         Command::Drain => {
             drain(&task).await;
             Ok(Reply::Drained)
         }
-        _ if is_busy => Err(Error::Busy(Overload::Requests)),
+        _ if !is_admitted => Err(Error::Busy(Overload::Requests)),
         _ if is_request && task.node().awaits_migration() => Err(Error::OrderingOff),
         Command::Key { key, operation, level } => {
             request::run(&task, key, operation, level, began).await.map(Reply::Done)
@@ -231,16 +233,21 @@ async fn reply(task: Task, id: u64, command: Command, began: Time, is_busy: bool
             Box::pin(request::names(&task, from, limit, level, &filter)).await.map(Reply::Page)
         }
         Command::Transact(it) => {
-            Box::pin(request::transact(&task, it, Time::NEVER)).await.map(Reply::Transacted)
+            Box::pin(request::transact(&task, it, began + timeout)).await.map(Reply::Transacted)
         }
         Command::Glance(keys) => Ok(Reply::Glanced(Box::pin(request::glance(&task, &keys)).await)),
-        Command::Delegated(asked) => Box::pin(request::delegate(&task, asked)).await,
+        Command::Delegated(asked) => {
+            Box::pin(request::delegate(&task, asked, began + timeout)).await
+        }
         Command::Count => survey::count(&task, soon).await.map(Box::new).map(Reply::Count),
         Command::Survey => survey::survey(&task, soon).await.map(Reply::Survey),
         Command::Conflicts { from } => Box::pin(conflicts::list(&task, from)).await,
         Command::Dismiss { key } => Box::pin(conflicts::dismiss(&task, key)).await,
     };
     let mut node = task.node();
+    if is_admitted {
+        node.release(bytes);
+    }
     node.stats.requests += u64::from(is_request);
     match result {
         Err(Error::NoQuorum(_)) => node.stats.no_quorum += 1,

@@ -85,6 +85,8 @@ pub const BLOCKS: MemoryShare = share(128, 16);
 pub const UNWRITTEN: MemoryShare = share(64, 64);
 /// Requests that wait for a read of the disk. An owner refuses further ones.
 pub const PARKED: MemoryShare = share(64, 64);
+/// The reads and large writes that this node coordinates. Its pipelined reads are among them.
+pub const RUNNING_REQUESTS: MemoryShare = share(8, ANY);
 /// The large sets and hashes that are being read whole. A larger one is refused.
 pub const LARGE_READS: MemoryShare = share(3, ANY);
 

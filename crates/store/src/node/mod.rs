@@ -1,5 +1,6 @@
 //! The state of this node, which its tasks share.
 
+mod admission;
 mod alarms;
 mod answering;
 mod by_partition;
@@ -43,6 +44,8 @@ use tidings_proto::base::rng::Rng;
 use tidings_proto::wire::record::Bytes;
 use tidings_proto::{Now, Time};
 
+use self::admission::Admission;
+pub(crate) use self::admission::reservation_of;
 use self::alarms::{Raised, Sightings};
 use self::by_partition::ByPartition;
 pub(crate) use self::calls::{Ask, Caller, Scope};
@@ -119,7 +122,7 @@ pub(crate) struct Node {
     pub(crate) delegated: VecDeque<(Caller, Arc<Delegated>)>,
     /// Reads that their bundles have given up, with their ids and when they began.
     pub(crate) unconfirmed: VecDeque<(u64, Command, Time)>,
-    pub(crate) bundled_reads: usize,
+    pub(crate) admission: Admission,
     /// The calls to settle a mark that wait for `upkeep/vouch.rs`.
     pub(crate) settling: BTreeMap<Partition, (Caller, Mark)>,
     pub(crate) room: Room,
@@ -208,7 +211,7 @@ impl Node {
             forwarded: Vec::new(),
             delegated: VecDeque::new(),
             unconfirmed: VecDeque::new(),
-            bundled_reads: 0,
+            admission: Admission::default(),
             settling: BTreeMap::new(),
             room: Room::default(),
             stuck: None,

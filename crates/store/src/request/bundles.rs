@@ -48,7 +48,7 @@ impl Bundles {
         let (name, partition) = (key.name(ring.id), Partition::of(&key.bytes));
         if level.is_sloppy
             || key.bytes.len() > KEY_BYTES_MAX
-            || node.bundled_reads >= BUNDLED_READS_MAX
+            || node.admission.bundled_reads >= BUNDLED_READS_MAX
             || !ring.read_layout().owns(node.id, partition)
             // The key may be large or changing, and its lane shares and paces such reads.
             || node.has_lane(&name, *level)
@@ -56,7 +56,7 @@ impl Bundles {
             return None;
         }
         self.choose(node, ring, partition, *level)?.reads.push(Read { id, name, partition });
-        node.bundled_reads += 1;
+        node.admission.bundled_reads += 1;
         Some(())
     }
 
@@ -121,7 +121,7 @@ impl Bundle {
             if agrees && !needs_burial && node.fence(read.partition) == claim.fence {
                 let done = Done { entry: Entry::of(&record, *clocks.start()), number: 0, copies };
                 node.outputs.push(Output::Reply { id: read.id, result: Ok(Reply::Done(done)) });
-                node.bundled_reads -= 1;
+                node.admission.bundled_reads -= 1;
                 node.stats.requests += 1;
                 node.stats.confirmed_reads += 1;
             } else {
@@ -190,7 +190,7 @@ impl Bundle {
         let key = Key::named(read.name, self.ring.id);
         let command = Command::Key { key, operation: Operation::Get, level: self.level };
         node.unconfirmed.push_back((read.id, command, self.began));
-        node.bundled_reads -= 1;
+        node.admission.bundled_reads -= 1;
     }
 }
 

@@ -21,7 +21,11 @@ use crate::ring::{Member, Ring};
 use crate::slot::{Partition, Position};
 use crate::transaction::{Action, Transaction};
 
-pub(crate) async fn delegate(task: &Task, request: Arc<Delegated>) -> Result<Reply, Error> {
+pub(crate) async fn delegate(
+    task: &Task,
+    request: Arc<Delegated>,
+    deadline: Time,
+) -> Result<Reply, Error> {
     let (partition, level, writes) = match &request.work {
         Work::Transact(it) => (partition_of(it, task.node().now.wall_ms)?, it.level, it.writes()),
         Work::Key { key, operation, level } => {
@@ -34,6 +38,7 @@ pub(crate) async fn delegate(task: &Task, request: Arc<Delegated>) -> Result<Rep
         Work::Scan { from, level, .. } => (from.partition(), *level, false),
     };
     let mut own = Request::new(task, partition, level)?;
+    own.deadline = deadline;
     // A leader checks the login itself, so this node can send an ordered command again.
     match &request.work {
         Work::Transact(_) if own.exceeds_majority() => own.require_strict()?,

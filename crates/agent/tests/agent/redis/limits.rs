@@ -171,6 +171,27 @@ fn redis_clients_that_do_not_read_lock_nobody_out() {
 
 #[test]
 #[ignore = "costly"]
+fn many_clients_can_ask_for_different_large_values_at_once() {
+    let (host, value) = (Host::with(96), "x".repeat(1_000_000));
+    let mut writer = host.redis();
+    for key in 0..100 {
+        assert_eq!(writer.ask(&format!("SET long{key} {value}")), "+OK");
+    }
+
+    let mut readers = Vec::from_iter((0..100).map(|_| host.redis()));
+    for (key, reader) in readers.iter_mut().enumerate() {
+        reader.send(format!("GET long{key}\r\n"));
+    }
+    readers.iter().for_each(|reader| drop(reader.0.get_ref().peek(&mut [0])));
+    assert_eq!(writer.ask("GET ready"), "1");
+
+    drop(readers);
+    writer.wait_for("STRLEN long99", ":1000000");
+    host.works_also_after_a_restart();
+}
+
+#[test]
+#[ignore = "costly"]
 fn a_full_agent_answers_each_reading_route_for_many_clients_at_once() {
     let host = Host::with(96);
     let value = json!("x".repeat(100_000));
