@@ -40,5 +40,5 @@ def test(user: User) -> None:
     tab.finish()
 
     tab = user.visit(unsigned.http, "/#/certificates")
-    tab.sees("Signatures are off at this agent.")
+    tab.sees("Signatures are off at this agent, so it has no certificate.")
     tab.finish()

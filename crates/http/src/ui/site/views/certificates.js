@@ -13,7 +13,7 @@ export function Certificates({ cluster, parameters, search }) {
   const found = usePoll(path("tidings/signatures"), { every: SLOW_POLL_MS });
   const report = found.error?.status ? null : found.data;
   if (report?.mode === "off") {
-    return html`<${Empty}>Signatures are off at this agent. The setting <code>signatures</code> turns them on.<//>`;
+    return html`<${Empty}>Signatures are off at this agent, so it has no certificate. The setting <code>signatures</code> turns them on.<//>`;
   }
 
   const holders = report ? holdersOf(report) : [];

@@ -48,5 +48,6 @@ function rollout(name, { value, percent, zone, tolerate, stopped, members, membe
       <span class="rest" style=${{ flexGrow: members_total - reached }} />
     </div>
     ${stopped?.map((reason) => html`<span class="line">Stopped: <${Text} of=${reason} /></span>`)}
+    <span class="line">${stopped ? "To end the stage:" : "To give its value to all members:"}</span>
     <code class="command">${command(stopped ? "flag rollback" : "flag promote", [name])}</code>`;
 }

@@ -68,9 +68,9 @@ function facts(entry, isStrong, now) {
   const { Value, StampMs, Member, Kind, Flags, LifetimeMs, Session, ModifyIndex } = entry;
   const writer = Member && html` by <${MemberLink} name=${Member} />`;
   return html`<${Facts} of=${{
-    size: size(atob(Value ?? "").length),
+    size: Kind ? null : size(atob(Value ?? "").length), // a value that merges stores more than it shows
     written: StampMs && html`${clock(StampMs)}, ${ago(StampMs, now)}${writer}`,
-    stored: isStrong ? `in the Raft log, at index ${ModifyIndex}; a majority of the voters has it` : null,
+    stored: isStrong ? `in the Raft log, with the ModifyIndex ${ModifyIndex}; a majority of the voters has it` : null,
     "locked by": Session && html`<${Holder} key=${Session} id=${Session} />`,
     kind: Kind,
     flags: Flags ? JSON.stringify(Flags) : null,

@@ -52,7 +52,7 @@ function Log({ cluster, search }) {
 function voter({ name, id, role, applied, trouble }, cluster) {
   const row = (state, tone, more) => html`<${Row} key=${id} name=${name} href=${link("members", name)}
     state=${html`<${State} of=${state} tone=${tone} />`} more=${more} />`;
-  if (!trouble) return row(role, "good", role !== "spare" && `has applied ${count(applied)}`);
+  if (!trouble) return row(role, "good", role !== "spare" && `has applied entry ${count(applied)} of the log`);
 
   // The agent calls every voter that does not lead a follower, even a dead one.
   const tone = toneOfProblem(cluster, "consensus_no_quorum", "consensus_stuck", "consensus_storage", "consensus_voter_silent");

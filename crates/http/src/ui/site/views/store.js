@@ -45,7 +45,7 @@ function summary({ epoch, copies, step, progress, without_quorum, missing_copies
   const held = !missing_copies ? `Each key has ${all}.`
     : missing_copies > without_quorum && `${share(missing_copies)} have fewer than ${all} in service.`;
   return html`<div class="summary">
-    ${state} ${held} The ring is in epoch ${epoch}.
+    ${state} ${held} The ring is in epoch ${epoch}. The bars show each member's share of the partitions.
     ${step && html`<p>${STEPS.get(step) ?? step}: ${Math.floor(100 * progress)} %.</p><${Bar} share=${progress} tone="figure" />`}
   </div>`;
 }
