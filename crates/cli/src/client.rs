@@ -335,7 +335,10 @@ impl Client {
             .map_err(|error| Failure::Failed(format!("{path:?}: {error}")))?;
         let response = match sender.send_request(request).await {
             Ok(response) => response,
-            Err(error) if self.tls.is_none() => return Err(self.failed(&error)),
+            Err(error) if self.tls.is_none() => {
+                let advice = "check that it runs, and that this is its HTTP port";
+                return Err(self.failed(&format!("{error}; {advice}")));
+            }
             Err(error) => {
                 // TLS 1.3 refuses a client certificate after the handshake, perhaps before the request.
                 drop(sender);

@@ -253,7 +253,8 @@ fn print_change(name: &[u8], value: Option<String>) -> Result<(), Failure> {
 
 fn describe_stage(stage: &Stage) -> String {
     let zone = stage.zone.as_ref().map_or(String::new(), |zone| format!(" of zone {zone}"));
-    let counts = stage.members.zip(stage.members_total);
+    // No member has the value of a stage that was stopped.
+    let counts = stage.members.zip(stage.members_total).filter(|_| stage.stopped.is_none());
     let members = counts.map_or(String::new(), |(some, all)| format!(" ({some} of {all} members)"));
     let tolerance =
         stage.tolerate.map_or(String::new(), |share| format!(", of which {share} % may fail"));

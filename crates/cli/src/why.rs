@@ -51,7 +51,10 @@ pub(crate) fn run(agent: &Client, flags: &Flags) -> Result<(), Failure> {
         true => service(agent, flags)? || member(agent, flags)?,
         false => member(agent, flags)? || service(agent, flags)?,
     };
-    let unknown = || Failure::Failed(format!("no member and no service is named {:?}", flags.node));
+    let unknown = || {
+        let advice = "`tidings members` and `tidings services` list them";
+        Failure::Failed(format!("no member and no service is named {:?}; {advice}", flags.node))
+    };
     (found || external_node(agent, flags)?).then_some(()).ok_or_else(unknown)
 }
 

@@ -8,7 +8,7 @@ use tidings_proto::wire::record::variants;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error(
-        "the cluster has no Raft log: start voters with --voter, then run `tidings consensus init`"
+        "the cluster has no Raft log: run `tidings consensus init` once its voters run with --voter"
     )]
     NoLog,
     #[error("{NO_QUORUM}, nothing happened: {}", silence(.silent))]
@@ -16,7 +16,8 @@ pub enum Error {
     #[error("{OUTCOME_UNKNOWN}, the write may still take effect: {}", silence(.silent))]
     OutcomeUnknown { silent: Vec<String> },
     #[error(
-        "the key {key:?} is under no strong prefix: add one with `tidings consensus prefix add`"
+        "the key {key:?} is under no strong prefix: `tidings consensus status` lists them, and \
+         `tidings consensus prefix add` adds one"
     )]
     NotStrong { key: String },
     #[error(

@@ -451,7 +451,9 @@ fn fetch(space: &Space, key: &OsStr, json: bool) -> Result<(), Failure> {
     match answer.status {
         // With a text in the answer, it is the keyspace that does not exist.
         StatusCode::NOT_FOUND if answer.body.is_empty() => {
-            Err(Failure::Failed(format!("key {}: not found", shown(key.as_bytes()))))
+            let is_folder = key.as_bytes().ends_with(b"/");
+            let advice = if is_folder { "; --recurse reads the keys below it" } else { "" };
+            Err(Failure::Failed(format!("key {}: not found{advice}", shown(key.as_bytes()))))
         }
         status if !status.is_success() => Err(answer.refusal()),
         _ if json => print_json(&answer.body),

@@ -71,7 +71,9 @@ impl State {
         check_word(&format!("{kind} name"), name.strip_prefix("builtin/").unwrap_or(name), "-_")?;
         match self.named(kind, name) {
             ids if ids.is_empty() || ids.contains(&id) => Ok(()),
-            _ => Err(AclError::Exists(format!("a {kind} with the name {name:?} already exists"))),
+            _ => Err(AclError::Exists(format!(
+                "a {kind} with the name {name:?} already exists: update it, or choose another name"
+            ))),
         }
     }
 
@@ -160,7 +162,7 @@ impl State {
         }
         match self.named(kind, &link.name)[..] {
             [id] => Ok(id.to_owned()),
-            [] => invalid(format!("no {kind} has the name {name}")),
+            [] => invalid(format!("no {kind} has the name {name}: create it first")),
             _ => invalid(format!("more than one {kind} has the name {name}: expected its ID")),
         }
     }

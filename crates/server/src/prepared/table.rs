@@ -93,7 +93,8 @@ impl Table {
     pub(super) fn admit(&self, new: &Definition) -> Result<(), String> {
         let holder = self.named(&new.name.to_lowercase()).filter(|it| it.id != new.id);
         if holder.or(self.get(&new.name)).is_some() {
-            return Err(format!("name {:?} aliases an existing query: expected another", new.name));
+            let advice = "update that one, or choose another name";
+            return Err(format!("name {:?} aliases an existing query: {advice}", new.name));
         }
         if self.get(&new.id).is_none() && self.by_id.len() >= QUERIES_MAX {
             return Err(format!(

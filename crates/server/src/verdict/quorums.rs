@@ -52,8 +52,8 @@ fn voters(log: &Log) -> Option<Problem> {
     log.absent.first()?;
     let what = format!("{} trouble{why}", some_have(log.absent.len(), log.voters.len(), "voter"));
     let cost = match 2 * (log.absent.len() + 1) < log.voters.len() {
-        true => "nothing fails yet, but the Raft log survives fewer failures",
-        false => "nothing fails yet, but locks and strong keys may stop if another voter fails",
+        true => "the Raft log still works, but survives fewer failures",
+        false => "locks and strong keys still work, but may stop if another voter fails",
     };
     let next = match down.is_empty() {
         true => link(&log.absent).unwrap_or_else(|| SEE_LOG.to_owned()),

@@ -15,7 +15,7 @@ pub const UNCHANGED: &str = ", and nothing was changed";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     #[error(
-        "the store has no layout yet: start agents with --store, and run `tidings ring commit`"
+        "the store has no layout yet: run `tidings ring commit` once its members run with --store"
     )]
     NoRing,
     #[error("no quorum{UNCHANGED}: {}", listed(.0))]
