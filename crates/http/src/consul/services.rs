@@ -392,6 +392,6 @@ fn unknown_check(app: &App, id: &str) -> ApiError {
 }
 
 fn unknown(what: &str, id: &str) -> ApiError {
-    let text = format!("Unknown {what} ID {id:?}: only the agent that has registered it knows it");
+    let text = format!("Unknown {what} ID {id:?}: this agent has none; ask the one that has it");
     ApiError::new(StatusCode::NOT_FOUND, text)
 }
