@@ -1,5 +1,6 @@
 //! Tells other members the last writes of this node.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,11 @@ pub(super) fn handler(node: WeakHandle) -> Handler {
     })
 }
 
-async fn serve(node: &WeakHandle, mut sender: Sender, mut receiver: Receiver) -> io::Result<!> {
+async fn serve(
+    node: &WeakHandle,
+    mut sender: Sender,
+    mut receiver: Receiver,
+) -> io::Result<Infallible> {
     loop {
         timeout(IDLE_LIMIT, receiver.receive()).await??;
         let writes = node.query(last_writes).await.map_err(io::Error::other)?;
