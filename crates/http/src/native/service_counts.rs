@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidings::NodeId;
 use tidings::services::change_log::Followed;
-use tidings::services::{Check, Health, PackedInstance};
-use tidings::{NodeId, Status};
+use tidings::services::{Health, PackedInstance};
 use tidings_server::api::overview::FailingChecks;
 use tidings_server::checks::is_maintenance;
 use tidings_server::verdict::facts::Services;
@@ -116,14 +116,10 @@ pub(super) fn unhealthy_hosts(app: &App) -> Vec<NodeId> {
 
 /// The live members and the external nodes of which an own check warns or fails.
 fn ailing_nodes(app: &App) -> usize {
-    let ails = |checks: &[Check]| {
+    app.catalog.count_nodes_with(|checks| {
         checks.iter().any(|check| check.health != Health::Passing)
             && !checks.iter().any(|check| is_maintenance(&check.id))
-    };
-    let members = app.node.members();
-    let live = members.iter().filter(|it| matches!(it.status, Status::Alive | Status::Suspect));
-    live.filter(|member| ails(&app.catalog.node_checks(member.id))).count()
-        + app.catalog.external_hosts_with(|host| ails(&host.checks)).len()
+    })
 }
 
 fn with_tally<R>(app: &App, read: impl FnOnce(&Tally) -> R) -> R {

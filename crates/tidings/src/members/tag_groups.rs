@@ -36,13 +36,6 @@ impl TagGroups {
         self.groups.iter().map(|(traits, members)| TagGroup { traits, members })
     }
 
-    /// The group of a member. This searches each group, of which a cluster has few.
-    pub fn of(&self, member: &Member) -> Option<TagGroup<'_>> {
-        let name = Arc::<str>::from(&*member.name);
-        let namesakes = (Arc::clone(&name), 0)..=(name, usize::MAX);
-        self.iter().find(|it| it.members.range(namesakes.clone()).any(|(_, id)| *id == member.id))
-    }
-
     /// The groups of the members that are alive or suspected.
     pub fn live(&self) -> impl Iterator<Item = TagGroup<'_>> {
         self.iter().filter(|group| group.status() == Status::Alive)
@@ -89,7 +82,8 @@ impl<'a> TagGroup<'a> {
         self.members.keys().map(|(name, _)| &**name)
     }
 
-    pub(crate) fn ids(self) -> impl Iterator<Item = NodeId> {
+    /// Their identities, in the same order.
+    pub fn ids(self) -> impl Iterator<Item = NodeId> {
         self.members.values().copied()
     }
 }

@@ -296,6 +296,16 @@ impl Catalog {
         locked(&self.state).owners.get(&id).map_or(Vec::new(), |owner| owner.checks.clone())
     }
 
+    /// The number of live members and external nodes that have own checks, and whose checks meet a
+    /// condition. The condition must not use the catalog.
+    #[doc(hidden)]
+    pub fn count_nodes_with(&self, condition: impl Fn(&[Check]) -> bool) -> usize {
+        let state = locked(&self.state);
+        let checked = state.owners.values().filter(|owner| !owner.checks.is_empty());
+        let found = checked.filter(|owner| condition(&owner.checks));
+        found.filter(|owner| owner.host.as_ref().is_some_and(|host| host.alive)).count()
+    }
+
     /// The external node that has this name in any letter case.
     pub fn external_host(&self, name: &str) -> Option<Arc<Host>> {
         let id = external::identity(&name.to_lowercase());
