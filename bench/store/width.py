@@ -202,6 +202,7 @@ The cells are the CPU time of all three servers for one command, over {seconds:g
 {CLIENTS} clients each send one command, or a pipeline of {DEPTH}, and then all read their replies.
 They choose among {COLLECTIONS} hashes, sets or sorted sets of each size, or among 16 to 2,000 \
 strings. A row with two commands has their mean. An error or a miss ends the run.
+On a shared host, a ratio can differ by a factor of two or more between runs.
 
 Each member remembers the split values that it has lately read whole, and each was read once \
 before the rows of `HGETALL` and `SMEMBERS`. After an `HSET`, the pieces have to be read again.
