@@ -78,7 +78,7 @@ def pause(user: User, tab: Tab, cluster: Cluster) -> None:
     time.sleep(1.5)  # long enough for the alarm `paused`
     tab.sees("dog suspect", within=ROW)
     follow(tab, "dog")
-    tab.sees("accused it at incarnation", "It is still suspected.", within=ROW)
+    tab.sees("suspected it:", "It is still suspected.", within=ROW)
     tab.sees(within="h1", without="failed")
     dog.signal(signal.SIGCONT)
     wait_long("dog refutes", lambda: has_refuted(ant, dog))
@@ -87,7 +87,7 @@ def pause(user: User, tab: Tab, cluster: Cluster) -> None:
     user.run_commands(own, ["paused", "Look for swapping"])
     user.look(own, "alarm")
     own.open("/#/members/dog")
-    own.sees("accused it at incarnation", "It refuted the suspicion", within=ROW)
+    own.sees("suspected it:", "It refuted the suspicion", within=ROW)
     own.finish(NO_TOKEN)
 
 

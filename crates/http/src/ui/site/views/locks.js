@@ -86,7 +86,7 @@ function session({ id, name, node, ttl_ms, lock_delay_ms, behavior, checks, keys
     ttl_ms != null && `TTL ${duration(ttl_ms)}`,
     `lock delay ${duration(lock_delay_ms)}`,
     behavior === "delete" && "deletes its keys when it ends",
-    checks.length > 0 && html`checks <${Text} of=${checks.join(", ")} />`,
+    checks.length > 0 && html`depends on <${Text} of=${checks.map((it) => (it === "serfHealth" ? "its node" : it)).join(", ")} />`,
   ]);
   return html`<${Row} key=${id} name=${name || id} more=${more} state=${html`<span>on <${MemberLink} name=${node} /></span>`} />`;
 }

@@ -18,12 +18,12 @@ const OUTCOMES = new Map(Object.entries({
   open: ["warn", "It is still suspected"],
   refuted: ["good", "It refuted the suspicion"],
   answered: ["good", "It answered this agent"],
-  "not confirmed": ["good", "Nobody confirmed the accusation"],
+  "not confirmed": ["good", "Nobody confirmed the suspicion"],
   verdict: ["bad", "This agent declared it failed"],
   left: ["calm", "It left the cluster"],
   replaced: ["calm", "A new process took its name"],
   reported: ["bad", "Another member declared it failed"],
-  unconfirmed: ["bad", "This agent declared it failed, with too few accusers to be sure"],
+  unconfirmed: ["bad", "This agent declared it failed, although too few others confirmed that"],
 }));
 const CAUSES = new Map(Object.entries({ silence: "it did not answer", refused: "its port was closed" }));
 const outcomeOf = ({ outcome }) => OUTCOMES.get(outcome) ?? ["warn", outcome];
@@ -38,7 +38,7 @@ export function Member({ cluster, name, search }) {
   return html`
     <${Toolbar}>
       <${Title}><a href=${link("members")}>Members</a> / <${Text} of=${name} /><//>
-      <${Search} label="Search checks, accusers, services" value=${search} />
+      <${Search} label="Search checks, members, services" value=${search} />
     <//>
     <${Card} title=${isExternal ? "External node" : "Member"} wide=${!known || isExternal}>
       ${card((it) => facts(it, rolesOf(it), cluster))}<${Command} line=${command("why", [name])} />
@@ -65,7 +65,6 @@ function facts(member, roles, cluster) {
       member.rtt_ms != null && `${duration(member.rtt_ms)} measured`,
       member.estimate_ms != null && `${duration(member.estimate_ms)} estimated`,
     ]),
-    incarnation: member.incarnation,
     id: member.id,
   }} />`;
 }
@@ -110,21 +109,20 @@ function drawing(suspicions, changes, now) {
   const start = Math.min(now - 60e3, ...[...states, ...cases].map((it) => it.from));
   return html`<${Lanes} label="When the member was alive, failed or suspected; the list below has the same"
     lanes=${[{ label: "state", marks: states }, { label: "suspected", marks: cases }]}
-    start=${start} end=${now} tick=${clock} />`;
+    start=${start} end=${now} tick=${clock} />
+    <${Empty}>The state is green while it was alive, red while it had failed, and grey after it left.<//>`;
 }
 
 function steps(suspicion) {
-  const { at_ms, accusers, ended_ms, incarnation, refuted_incarnation } = suspicion;
+  const { at_ms, accusers, ended_ms, outcome, refuted_incarnation } = suspicion;
   const after = (ms) => html`<span class="when">${ms != null && `+${duration(Math.max(0, ms - at_ms))}`}</span>`;
   const [tone, end] = outcomeOf(suspicion);
-  const refutation = suspicion.outcome === "refuted" ? " with" : ". Later it refuted that with";
+  const later = outcome !== "refuted" && refuted_incarnation != null ? " Later it refuted that." : "";
   return html`<ol class="steps">
     ${accusers.map((by) => html`<li>
-      ${after(by.at_ms)}<span><${MemberLink} name=${by.name} /> accused it at incarnation ${incarnation}: ${CAUSES.get(by.how) ?? by.how}.</span>
+      ${after(by.at_ms)}<span><${MemberLink} name=${by.name} /> suspected it: ${CAUSES.get(by.how) ?? by.how}.</span>
     </li>`)}
-    <li>${after(ended_ms)}<span class=${tone}>
-      ${end}${refuted_incarnation != null && `${refutation} incarnation ${refuted_incarnation}`}.
-    </span></li>
+    <li>${after(ended_ms)}<span class=${tone}>${end}.${later}</span></li>
   </ol>`;
 }
 
