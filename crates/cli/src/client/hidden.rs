@@ -66,7 +66,7 @@ impl Client {
     fn advice(&self) -> &'static str {
         match self.token {
             None => "put the secret of a token into TIDINGS_TOKEN",
-            Some(_) => "the command has used the token in TIDINGS_TOKEN",
+            Some(_) => "the command has used the secret in TIDINGS_TOKEN",
         }
     }
 }

@@ -165,6 +165,14 @@ pub(super) async fn join(
         Err(Error::Refused(refused)) if query.has("wan") => Err(ApiError::internal(format!(
             "{refused}; between gateways, the port is that of `wan` and the keys are in `wan_keyring`"
         ))),
+        Err(Error::Refused(
+            refused @ CommandError::JoinFailed {
+                reason: JoinFailure::Refused | JoinFailure::Timeout,
+                ..
+            },
+        )) => Err(ApiError::internal(format!(
+            "{refused}; check that an agent runs there, and that this is the address in its `bind`"
+        ))),
         Err(Error::Refused(refused)) => Err(ApiError::internal(refused)),
         Err(error) => Err(error.into()),
     }

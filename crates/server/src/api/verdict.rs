@@ -27,7 +27,7 @@ pub struct Problem {
     pub cost: String,
     /// What the operator should do.
     pub next: String,
-    /// What `next` tells the operator to look at.
+    /// What `next` asks the operator to look at.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<ProblemSubject>,
     /// In the verdict of the cluster: `what` in about a dozen words.

@@ -165,7 +165,8 @@ impl Host {
         };
         let (needed, granted) = (target.access(body), self.app.about.wan_access);
         if needed > granted {
-            return refuse(format!("its wan_access is {granted}: expected {needed}"));
+            let place = "in the settings of its gateways";
+            return refuse(format!("its wan_access is {granted}: expected {needed} {place}"));
         }
         let Some(rights) = rights else {
             let text = format!("site {site:?}: its gateway cannot read the policy `{WAN_POLICY}`");

@@ -64,7 +64,9 @@ pub(in crate::consul) fn failure(caller: &Caller, error: SiteError) -> ApiError 
             // The reason names gateways and their addresses.
             let is_shown = caller.sees_all(Resource::Node);
             let reason = if is_shown { reason } else { "`tidings sites` says why" };
-            ApiError::internal(format!("{NO_PATH} {site:?}: {reason}"))
+            let is_unknown = is_shown && matches!(fault, Fault::Unknown);
+            let advice = if is_unknown { "; `tidings sites` lists the sites" } else { "" };
+            ApiError::internal(format!("{NO_PATH} {site:?}: {reason}{advice}"))
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The alarms: problems that an operator should look at. All of the type follows from `table.rs`.
 
 /// A row has the variant with its fields, its number and its name, and then expressions over the
-/// fields: who misbehaves, if anybody; what tells two alarms of its kind apart, if that is neither
+/// fields: who misbehaves, if anybody; what separates two alarms of its kind, if that is neither
 /// the source nor the whole text; and the text. Traces hash the number, so it is never reused.
 macro_rules! alarms {
     ($(
@@ -36,7 +36,7 @@ macro_rules! alarms {
                 }
             }
 
-            /// Tells the alarms of one kind apart. It stays the same while the numbers in the text
+            /// Separates the alarms of one kind. It stays the same while the numbers in the text
             /// change, and however a node that misbehaves varies what it sends.
             #[doc(hidden)]
             pub fn subject(&self) -> String {
