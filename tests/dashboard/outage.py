@@ -49,7 +49,7 @@ def rollout_goes_on(user: User, cluster: Cluster) -> None:
     tab.require(tab.says("checkout-limit rolling out"), "the cut-off agent has stopped the rollout")
     tab.open("/#/members/ant")
     tab.sees("recovered", within=ROW)
-    tab.sees("suspected", "elk accused it", within=ROW)
+    tab.sees("suspected", "elk suspected it", within=ROW)
     tab.finish(NO_TOKEN)
 
 
@@ -156,7 +156,7 @@ def on_the_island(user: User, cluster: Cluster) -> None:
     tab.sees("web 1 of 5 passing", within=ROW)
     go_to(tab, "Members")
     follow(tab, "ant")
-    tab.sees("elk accused it", "This agent declared it failed", within=ROW)
+    tab.sees("elk suspected it", "This agent declared it failed", within=ROW)
     go_to(tab, "KV")
     tab.sees("motd", within=ROW)
     tab.sees("strong keys are not listed", within="main [role=alert]")
