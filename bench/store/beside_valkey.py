@@ -33,10 +33,11 @@ from rounds import (
     row,
     spread,
 )
-from stores import VALKEY_VERSION, Store, Tidings, Valkey, ValkeyCluster
-from voters import ETCD_VERSION, FAILURES, Etcd
+from stores import VALKEY_VERSION, Node, Store, Tidings, Valkey, ValkeyCluster
+from voters import ETCD_VERSION, Etcd
 from width import width
 
+FAILURES = {"killed": Node.kill, "silent": Node.freeze}
 # Long enough for both systems to declare the node failed.
 SECONDS_AFTER = {"killed": 4, "silent": 10}
 

@@ -87,7 +87,7 @@ def main() -> None:
     print("| work | Tidings, ms | Valkey, ms | ratio |\n|---|--:|--:|--:|")
     for name, seconds in ours.items():
         other = theirs[name]
-        print(f"| {name} | {1000 * seconds:.0f} | {1000 * other:.1f} | {seconds / other:.0f} |")
+        print(f"| {name} | {1000 * seconds:,.0f} | {1000 * other:.1f} | {seconds / other:.0f} |")
 
 
 peers.install(["valkey"])
